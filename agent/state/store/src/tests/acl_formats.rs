@@ -7,7 +7,7 @@ use super::super::command::{
     AclBuiltin, AclCommand, AclDraft, AclOutcome, AclPolicyFields, AclReference, AclRoleDraft, AclTokenDraft,
     AdoptedAcl, RestoreCommand, upper_case_spelling,
 };
-use super::formats::{check_golden, hex, positional};
+use super::formats::{check_golden, check_snapshot, hex};
 use super::*;
 
 const ID: &str = "10abcd0000000000000000000000000007";
@@ -91,7 +91,6 @@ fn a_snapshot_of_the_third_format_loads() {
         let (outcome, _) = replica.apply(command.into());
         assert!(matches!(outcome, Outcome::Acl(_)), "{outcome:?}");
     }
-    let bytes = positional(&replica.store);
     let records = [
         "00c03e".to_owned(),
         "01000000000000000000".to_owned(),
@@ -109,9 +108,8 @@ fn a_snapshot_of_the_third_format_loads() {
         hex(&length.to_le_bytes()) + record
     };
     let golden: String = records.iter().map(record).collect();
-    assert_eq!(hex(&bytes), format!("51525453544154450300{golden}"));
-    let loaded = Store::load(&*bytes).expect("loads");
-    assert_eq!((loaded.format(), &loaded), (3, &replica.store));
+    check_snapshot(&replica.store, &format!("51525453544154450300{golden}"));
+    assert_eq!(replica.store.format(), 3);
 }
 
 #[test]
@@ -138,8 +136,6 @@ fn only_an_accessor_in_upper_case_needs_the_fourth_format() {
 fn the_name_of_a_token_needs_the_fifth_format() {
     assert_eq!(Command::from(AclCommand::UpdateToken(AclTokenDraft { name: "a".into(), ..token() })).format(), 5);
     let named = crate::record::AclTokenFields { name: "a".into(), ..Default::default() };
-    let mut copy = Command::from(AclCommand::Replicate(crate::command::Replicated::Tokens(vec![named])));
+    let copy = Command::from(AclCommand::Replicate(crate::command::Replicated::Tokens(vec![named])));
     assert_eq!(copy.format(), 5);
-    copy.drop_optional_fields(4);
-    assert_eq!(copy.format(), 4, "replication goes on without the name");
 }

@@ -1,4 +1,4 @@
-//! Golden bytes: every command and snapshot that an earlier version wrote can still be read, and written for it.
+//! Golden bytes: every command and snapshot that an earlier version wrote can still be read.
 //!
 //! The translation goes by names, so these tests also hold the names of the tagged encoding.
 
@@ -12,7 +12,7 @@ use super::super::command::{
     AutopilotCommand, AutopilotFields, Deregistration, LockFields, PreparedQueryCommand, PreparedQueryFields,
     RestoreCommand, SessionBehavior, SessionCommand, SessionFields, TxnOp, TxnRead,
 };
-use super::super::{LoadError, query, restore};
+use super::super::{LoadError, query};
 use super::*;
 
 pub(super) fn hex(bytes: &[u8]) -> String {
@@ -25,32 +25,24 @@ pub(super) fn unhex(text: &str) -> Vec<u8> {
     digits.chunks(2).map(byte).collect()
 }
 
-/// `golden` is the command in the log of release 5711484, and in the requests to its servers.
+/// `golden` is the command in the log of release 5711484.
 #[track_caller]
 pub(super) fn check_golden(command: Command, golden: &str) {
-    #[derive(Debug, PartialEq, serde::Serialize, serde::Deserialize)]
-    enum Request {
-        Write(Command),
+    #[derive(Debug, PartialEq, serde::Deserialize)]
+    struct Proposal {
+        at_micros: i64,
+        command: Command,
     }
-    #[derive(Debug, PartialEq, serde::Serialize, serde::Deserialize)]
-    struct Envelope {
-        from_server: bool,
-        request: Request,
-    }
-    let envelope = Envelope { from_server: false, request: Request::Write(command) };
-    let sent = agent_legacy::rpc::downgrade_request(2, &agent_codec::encode(&envelope)).expect("translated");
-    assert_eq!(hex(&sent), format!("010001{golden}"), "{envelope:?}");
-    let (tagged, _) = agent_legacy::rpc::upgrade_request(2, &sent).expect("translated");
-    assert_eq!(agent_codec::decode::<Envelope>(&tagged).expect("decodes"), envelope);
+    let stored = unhex(&format!("02{golden}"));
+    let tagged = agent_legacy::log::upgrade(agent_legacy::log::Record::Proposal, &stored).expect("translated");
+    assert_eq!(agent_codec::decode::<Proposal>(&tagged).expect("decodes"), Proposal { at_micros: 1, command });
 }
 
-/// The snapshot that release 5711484 writes.
-pub(super) fn positional(store: &Store) -> Vec<u8> {
-    let mut tagged = Vec::new();
-    let mut bytes = Vec::new();
-    store.dump(&mut tagged).expect("memory takes all");
-    Store::downgrade(&*tagged, &mut bytes).expect("translated");
-    bytes
+/// `golden` is the snapshot that release 5711484 writes.
+#[track_caller]
+pub(super) fn check_snapshot(expected: &Store, golden: &str) {
+    let loaded = Store::load(&*unhex(golden)).expect("loads");
+    assert_eq!((&loaded, loaded.digest()), (expected, expected.digest()));
 }
 
 fn full_registration() -> Registration {
@@ -73,7 +65,7 @@ fn full_registration() -> Registration {
 }
 
 #[test]
-fn the_definition_of_a_check_follows_its_kind_for_earlier_versions() {
+fn the_definition_of_a_check_follows_its_kind_in_the_positional_format() {
     let fields =
         CheckFields { kind: "tcp".to_owned(), definition: "{}".to_owned(), ..check("c", "", CheckStatus::Critical) };
     let command = Command::Txn(vec![TxnOp::Check { node: String::new(), check: Box::new(fields), index: None }]);
@@ -124,11 +116,9 @@ fn later_commands_and_records_decode() {
     );
     let mut replica = Replica::at(2);
     replica.apply(AutopilotCommand::Set { fields: autopilot_fields() }.into());
-    let bytes = positional(&replica.store);
     let golden = "515254535441544501000300000000a01f0a000000010000000000000000000300000006000013000000\
                   0a01008084af5ffa01030a00017a0001760202020000000904";
-    assert_eq!(hex(&bytes), golden);
-    assert_eq!(Store::load(&*unhex(golden)).expect("loads"), replica.store);
+    check_snapshot(&replica.store, golden);
 }
 
 const ID: &str = "1000000000000000000000000000000007";
@@ -230,7 +220,7 @@ fn check_service(edit: impl FnOnce(&mut ServiceFields), golden: &str) {
 }
 
 #[test]
-fn later_fields_of_a_service_are_a_tagged_address_for_earlier_versions() {
+fn later_fields_of_a_service_are_a_tagged_address_in_the_positional_format() {
     let at = || ("a".to_owned(), 1);
     check_service(|_| {}, "016901730000000000010100");
     check_service(|s| s.has_empty_tags = true, "016901730000010100020000010000010100");
@@ -278,10 +268,8 @@ const SECOND_SNAPSHOT: &str = "\
 
 #[test]
 fn a_snapshot_of_the_second_format_loads() {
-    let bytes = positional(&second());
-    assert_eq!(hex(&bytes), SECOND_SNAPSHOT.replace(char::is_whitespace, ""));
-    let loaded = Store::load(&*unhex(SECOND_SNAPSHOT)).expect("loads");
-    assert_eq!((loaded.format(), &loaded), (2, &second()));
+    check_snapshot(&second(), SECOND_SNAPSHOT);
+    assert_eq!(second().format(), 2);
 }
 
 /// A store with one record of each kind of the first format.
@@ -302,9 +290,7 @@ const SNAPSHOT: &str = "\
 
 #[test]
 fn a_snapshot_of_the_first_format_loads() {
-    let bytes = positional(&small());
-    assert_eq!(hex(&bytes), SNAPSHOT.replace(char::is_whitespace, ""));
-    assert_eq!(Store::load(&*unhex(SNAPSHOT)).expect("loads"), small());
+    check_snapshot(&small(), SNAPSHOT);
 }
 
 #[track_caller]
@@ -346,6 +332,20 @@ fn tagged_commands_and_snapshots_have_these_bytes() {
     assert_eq!(Store::load(&*golden).expect("loads"), second());
 }
 
+/// The positional piece of [`restoring`]: a key, and its lock.
+const PIECE: &str = "080000000701610000000000140000000d01611000000000000000000000000000000009";
+
+const RESTORING_SNAPSHOT: &str = "\
+    51525453544154450200040000000090c8020a000000010200020202000000000e00000002016e0001310000000202020202 \
+    1000000005016e016301630000000000000002021000000005016e0164016400000000000000020203000000060800080000 \
+    000701610000010505080000000701620000010608020000000b082a0000000c100000000000000000000000000000000701 \
+    73016e0f00010331307301010163010101640165000303140000000d01611000000000000000000000000000000007070000 \
+    000e01628084a80e020000000f074d0000001010000000000000000000000000000000070171011000000000000000000000 \
+    0000000000070174016b017201017306010101640101010163016e010101610101016d017600010331307307071b00000013 \
+    10000000000000000000000000000000090185d8dec60790c8020200000000000a0000000100000000000000000003000000 \
+    060000080000000701610000000000020000000b00140000000d01611000000000000000000000000000000009020000000f \
+    00020000000916";
+
 /// A store in the middle of a restore. The restore contains a key that the store has too, but locked by another
 /// session.
 fn restoring(is_tagged: bool) -> Store {
@@ -354,7 +354,7 @@ fn restoring(is_tagged: bool) -> Store {
     replica.store = second();
     let mut pieces = crate::PieceWriter::default();
     pieces.key(&query::KvEntry { key: "a".to_owned(), session: Some(id), ..Default::default() });
-    let records = if is_tagged { pieces.take() } else { restore::downgrade_piece(&pieces.take()).expect("translated") };
+    let records = if is_tagged { pieces.take() } else { unhex(PIECE).into() };
     for step in [RestoreCommand::Begin { id }, RestoreCommand::Piece { id, number: 0, records }] {
         assert_eq!(replica.apply(Command::Restore(step)).0, Outcome::Done);
     }
@@ -362,26 +362,20 @@ fn restoring(is_tagged: bool) -> Store {
 }
 
 #[test]
-fn only_positional_pieces_leave_the_state_readable_for_earlier_versions() {
+fn a_restore_with_positional_pieces_is_replayed_and_loads() {
     let old = restoring(false);
     let new = restoring(true);
     let keys = |store: &Store| store.staged.as_ref().expect("staged").store.kv.clone();
     assert_eq!((old.format(), new.format(), keys(&old)), (2, 4, keys(&new)));
-    assert_eq!(Store::load(&*positional(&old)).expect("loads"), old);
-    let mut bytes = Vec::new();
-    new.dump(&mut bytes).expect("memory takes all");
-    let error = Store::downgrade(&*bytes, Vec::new()).expect_err("refused");
-    assert_eq!(error.to_string(), "the state has format 4, which earlier versions do not read");
+    check_snapshot(&old, RESTORING_SNAPSHOT);
 }
 
 #[test]
-fn a_registration_keeps_the_optional_fields_that_the_servers_read() {
+fn a_registration_needs_the_format_of_its_latest_field() {
     let mut registration = node("n", "1");
     registration.node.locality = Some(Box::default());
+    assert_eq!(Command::from(registration.clone()).format(), 5);
+    registration.node.locality = None;
     registration.checks.push(CheckFields { timing: Some(Box::default()), ..CheckFields::default() });
-    let mut command = Command::from(registration);
-    for (read, needed) in [(5, 5), (4, 4), (3, 1)] {
-        command.drop_optional_fields(read);
-        assert_eq!(command.format(), needed);
-    }
+    assert_eq!(Command::from(registration).format(), 4);
 }

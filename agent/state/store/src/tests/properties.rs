@@ -214,10 +214,7 @@ proptest! {
         let bytes = snapshot(&replica.store);
         let restored = Store::load(&*bytes).expect("a valid snapshot");
         prop_assert_eq!(&restored, &replica.store);
-        let positional = super::formats::positional(&replica.store);
-        prop_assert_eq!(&Store::load(&*positional).expect("a valid snapshot"), &replica.store);
         prop_assert_eq!(restored.digest(), replica.store.digest());
-        prop_assert_eq!(Store::load(&*positional).expect("a valid snapshot").digest(), replica.store.digest());
         let mut other = Replica { store: restored, index: replica.index };
         for command in more {
             prop_assert_eq!(replica.apply(command.clone()), other.apply(command));
