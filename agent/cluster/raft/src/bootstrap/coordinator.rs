@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_rpc::{
-    Call, Connection, DialError, Handler, HandlerResult, Pool, Priority, Refusal, RefusalCode, Service, payload,
+    Call, Connection, DialError, Handler, HandlerResult, Pool, Priority, Refusal, RefusalCode, Service, WelcomeError,
+    payload,
 };
 use agent_runtime::resolver;
 use bytes::Bytes;
@@ -274,13 +275,8 @@ impl BootstrapCoordinator {
 
     async fn has_state(&self, id: Uuid, founder: &Founder) -> Result<bool, RequestError> {
         let server = (id.into(), rpc_address(founder)?);
-        match request::send(&self.pool, Priority::Urgent, server, Message::Term, REQUEST_TIMEOUT).await {
-            Ok(response) => Ok(!matches!(response, Response::NoLog)),
-            // An earlier version does not know this request. It reports its state in its answer to the proposal
-            // instead.
-            Err(error) if error.is_unsupported() => Ok(false),
-            Err(error) => Err(error.into()),
-        }
+        let response = request::send(&self.pool, Priority::Urgent, server, Message::Term, REQUEST_TIMEOUT).await?;
+        Ok(!matches!(response, Response::NoLog))
     }
 
     async fn request_agreement(
@@ -353,6 +349,7 @@ fn describe_probe(opened: &Result<Connection, DialError>) -> &'static str {
         Err(DialError::Refused) => "refused the connection",
         Err(DialError::TimedOut(_)) => "does not answer",
         Err(DialError::Tls(_) | DialError::NoCertificate) => "fails the TLS handshake",
+        Err(DialError::Protocol(WelcomeError::TooOld)) => "runs a release before 0.7.0",
         Err(DialError::Closed | DialError::Protocol(_)) => "runs something else",
         Err(DialError::Io(_) | DialError::Stopping) => "cannot be reached",
     }
@@ -360,8 +357,6 @@ fn describe_probe(opened: &Result<Connection, DialError>) -> &'static str {
 
 #[cfg(test)]
 mod tests {
-    use agent_legacy::rpc::{downgrade_request, downgrade_response, upgrade_request, upgrade_response};
-
     use super::*;
 
     #[test]
@@ -369,19 +364,16 @@ mod tests {
         let founder = Founder { name: "a".to_owned(), address: "b".to_owned() };
         let proposal =
             Proposal { datacenter: "dc1".to_owned(), servers: vec![(1, founder)], agreed: vec![300], snapshot: None };
-        let service = Service::Bootstrap as u8;
-        let tagged = payload::encode(&proposal);
-        let positional = b"\x01\x03dc1\x01\x01\x01a\x01b\x01\xac\x02";
-        assert_eq!(downgrade_request(service, &tagged).expect("translated"), positional);
-        let (upgraded, caller) = upgrade_request(service, positional).expect("translated");
-        assert_eq!(upgraded, tagged);
-        for (response, positional) in [
-            (ProposalResponse::Agreed, &b"\x01\x00"[..]),
-            (ProposalResponse::HasState, b"\x01\x01"),
-            (ProposalResponse::Refused("x".to_owned()), b"\x01\x02\x01x"),
+        let golden = b"\x83\xaadatacenter\xa3dc1\xa7servers\x91\x92\xc4\x10\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x01\
+                       \x82\xa4name\xa1a\xa7address\xa1b\xa6agreed\x91\xc4\x10\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x01\x2c";
+        assert_eq!(payload::encode(&proposal)[..], golden[..]);
+        assert_eq!(payload::decode::<Proposal>(golden).expect("decoded").servers, proposal.servers);
+        for (response, golden) in [
+            (ProposalResponse::Agreed, &b"\xa6Agreed"[..]),
+            (ProposalResponse::HasState, b"\xa8HasState"),
+            (ProposalResponse::Refused("x".to_owned()), b"\x81\xa7Refused\xa1x"),
         ] {
-            assert_eq!(downgrade_response(caller, &payload::encode(&response)).expect("translated"), positional);
-            assert_eq!(upgrade_response(service, positional).expect("translated"), payload::encode(&response));
+            assert_eq!(payload::encode(&response), golden);
         }
     }
 }

@@ -108,10 +108,8 @@ impl PeerMonitor {
                 request::send(&self.pool, Priority::Urgent, (id, address), Message::SyncTime, ROUND_TRIP_MAX).await;
             let round_trip = clock::now().since(sent_at);
             let timing = &self.observed.timing;
-            match answer {
-                Ok(Response::SyncTime { ms }) => timing.record(id, round_trip, Duration::from_millis(ms)),
-                Err(error) if error.is_unsupported() => timing.record(id, round_trip, Duration::ZERO),
-                Ok(_) | Err(_) => {}
+            if let Ok(Response::SyncTime { ms }) = answer {
+                timing.record(id, round_trip, Duration::from_millis(ms));
             }
             timing.record(self.id, Duration::ZERO, self.log.sync_time());
             tokio::time::sleep(PROBE_INTERVAL.saturating_sub(round_trip)).await;

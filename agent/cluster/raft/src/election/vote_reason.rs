@@ -18,17 +18,6 @@ pub(crate) enum Objection {
     DuplicateId,
 }
 
-impl Objection {
-    /// Recognises an objection by its text, which is all that servers of earlier versions send.
-    pub(crate) fn from_text(text: &str) -> Option<Self> {
-        match text {
-            DUPLICATE_ID => Some(Self::DuplicateId),
-            _ if text.starts_with(NOT_IN_CONFIGURATION) => Some(Self::NotInConfiguration),
-            _ => None,
-        }
-    }
-}
-
 /// Why a vote was refused; empty when it was granted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct VoteReason {
@@ -106,18 +95,10 @@ mod tests {
         let check = |granted, is_unknown, text: &str, objection| {
             let reason = VoteReason::of_response(&request, &response(granted), is_unknown, |_| "one".to_owned());
             assert_eq!((reason.text.as_str(), reason.objection), (text, objection));
-            assert_eq!(Objection::from_text(text), objection, "servers that know no objection understand the text");
         };
         check(false, false, "it voted for one in term 3", None);
         let text = "the candidate is not in the configuration, and it voted for one in term 3";
         check(false, true, text, Some(Objection::NotInConfiguration));
         check(true, true, "", None);
-    }
-
-    #[test]
-    fn the_texts_of_earlier_versions_are_understood() {
-        let text = "another server with the candidate's node ID is alive";
-        assert_eq!(VoteReason::duplicate_id().text, text);
-        assert_eq!(Objection::from_text(text), Some(Objection::DuplicateId));
     }
 }

@@ -1,7 +1,7 @@
 //! Finds out which cluster a server belongs to. The leader asks before it adds a server, and `sender_check` asks the
 //! voters about a leader that it does not know.
 //!
-//! The cluster ID decides. Until both servers have one, as during an upgrade, their configurations do.
+//! The cluster ID decides. Until both servers have one, as in a new cluster, their configurations do.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -9,7 +9,6 @@ use std::time::Duration;
 use agent_rpc::Priority;
 use agent_runtime::conditions::{self, EXPLAINED};
 use openraft::async_runtime::WatchReceiver as _;
-use openraft::raft::VoteRequest;
 use serde::{Deserialize, Serialize};
 use shared_api::conditions::Kind;
 use shared_events::RaftPeer;
@@ -17,10 +16,9 @@ use shared_events::consul_server::STRANGER_MESSAGE;
 use uuid::Uuid;
 
 use super::changes::{ChangeError, Reconfiguration};
-use crate::election::vote_reason::Objection;
 use crate::transport::message::{Message, Response};
 use crate::transport::request::{self, RequestError};
-use crate::types::{Config, ServerId, Vote};
+use crate::types::ServerId;
 
 /// The time limit for asking a server: enough for a dial with TLS on a slow link.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -31,7 +29,7 @@ const CONDITION_TIME: Duration = Duration::from_secs(60);
 pub(crate) struct Affiliation {
     pub(crate) cluster: Option<Uuid>,
     /// The voters of the server's configuration; empty without state. Learners are left out because they prove nothing:
-    /// earlier versions add every server that they see.
+    /// early releases added every server that they saw.
     pub(crate) voters: Vec<ServerId>,
     /// The leader that the server is in contact with.
     pub(crate) leader: Option<ServerId>,
@@ -44,7 +42,7 @@ pub(crate) struct Affiliation {
 enum Stranger {
     #[error("its cluster ID is {0}")]
     ClusterId(Uuid),
-    #[error("it has Raft state, and knows none of these servers as a voter; if it is a former member, upgrade it")]
+    #[error("it has Raft state, and knows none of these servers as a voter")]
     Voters,
     #[error("it has a leader of its own, as among copies of the servers' data directories")]
     Leader,
@@ -95,39 +93,10 @@ impl Reconfiguration {
         &self,
         server: (ServerId, SocketAddr),
     ) -> Result<Option<Affiliation>, RequestError> {
-        match request::send(&self.pool, Priority::Urgent, server, Message::Affiliation, TIMEOUT).await {
-            Ok(Response::Affiliation(affiliation)) => Ok(Some(affiliation)),
-            Ok(_) => Ok(None),
-            Err(error) if error.is_unsupported() => self.affiliation_of_earlier_version(server).await,
-            Err(error) => Err(error),
+        match request::send(&self.pool, Priority::Urgent, server, Message::Affiliation, TIMEOUT).await? {
+            Response::Affiliation(affiliation) => Ok(Some(affiliation)),
+            _ => Ok(None),
         }
-    }
-
-    /// Derives the affiliation of a server of an earlier version from a pre-vote for term 0, which changes nothing. The
-    /// refusal has the server's vote, and says whether it knows the sender.
-    async fn affiliation_of_earlier_version(
-        &self,
-        server: (ServerId, SocketAddr),
-    ) -> Result<Option<Affiliation>, RequestError> {
-        let own = *self.core.node_id();
-        let message = Message::PreVote((&VoteRequest::<Config>::new(Vote::new(0, own), None)).into());
-        let Response::Vote(response) = request::send(&self.pool, Priority::Urgent, server, message, TIMEOUT).await?
-        else {
-            return Ok(None);
-        };
-        let vote = Vote::from(response.vote);
-        if vote.leader_id.term == 0 {
-            return Ok(Some(Affiliation::default()));
-        }
-        let voted_for = vote.leader_id.voted_for;
-        let mut voters = vec![voted_for];
-        let knows_sender = Objection::from_text(&response.reason) != Some(Objection::NotInConfiguration);
-        // That the other server knows this one counts as evidence of a common cluster only if the other server has no
-        // leader. A server of another cluster that has a leader may know this server as a mere learner.
-        if knows_sender && !vote.committed {
-            voters.push(own);
-        }
-        Ok(Some(Affiliation { voters, voted_for: Some(voted_for), ..Affiliation::default() }))
     }
 }
 

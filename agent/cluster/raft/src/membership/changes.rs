@@ -261,15 +261,12 @@ impl Reconfiguration {
         let _ = timeout(self.timing.current().silence(), answer).await;
     }
 
-    /// Asks a server whether its disk takes entries. None: it does not answer. Earlier versions do not know the
-    /// message; they stop when their disk is full, so one that answers has space.
+    /// Asks a server whether its disk takes entries. None: it does not answer.
     pub(crate) async fn takes_entries(&self, id: ServerId) -> Option<bool> {
         let address = self.peers.address_of(id)?;
         let limit = self.timing.current().silence();
-        match request::send(&self.pool, Priority::Urgent, (id, address), Message::HasSpace, limit).await {
-            Ok(response) => Some(matches!(response, Response::HasSpace(true))),
-            Err(error) => error.is_unsupported().then_some(true),
-        }
+        let response = request::send(&self.pool, Priority::Urgent, (id, address), Message::HasSpace, limit).await;
+        Some(matches!(response.ok()?, Response::HasSpace(true)))
     }
 
     /// Whether a server says that its disk is full.

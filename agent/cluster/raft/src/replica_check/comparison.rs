@@ -7,7 +7,6 @@ use std::time::Duration;
 use agent_rpc::Priority;
 use futures_util::future::join_all;
 use metrics::{counter, gauge};
-use parking_lot::Mutex;
 use shared_events::{RaftPeer, StateDifference};
 use tokio::time::timeout;
 use uuid::Uuid;
@@ -18,7 +17,7 @@ use super::quarantine::Marker;
 use super::verdict::{Replica, Verdict, Verdicts};
 use crate::membership::changes::Reconfiguration;
 use crate::transport::message::{Message, Response};
-use crate::transport::request::{self, RequestError};
+use crate::transport::request;
 use crate::types::ServerId;
 
 /// The time between two comparisons while this server has no new checkpoint.
@@ -33,10 +32,6 @@ pub(super) struct Comparison {
     verdicts: Verdicts,
     /// The numbers of the two checkpoints that were last counted, by the other server's ID.
     counted: BTreeMap<String, (u64, u64)>,
-    /// The servers of earlier releases that have refused a request for checkpoints, each with the number of the
-    /// connection on which it did. Such servers count each refusal as an error, so they are asked again only on a new
-    /// connection, when they may have restarted.
-    unsupported: Mutex<BTreeMap<Uuid, u64>>,
 }
 
 impl Comparison {
@@ -47,15 +42,7 @@ impl Comparison {
             verdicts.0.insert(id.to_string(), Verdict { index: 0, tables: tables.to_vec() });
             check.is_quarantined.store(true, Ordering::Relaxed);
         }
-        Self {
-            id: id.to_string(),
-            check,
-            raft,
-            marker,
-            verdicts,
-            counted: BTreeMap::new(),
-            unsupported: Mutex::default(),
-        }
+        Self { id: id.to_string(), check, raft, marker, verdicts, counted: BTreeMap::new() }
     }
 
     pub(super) async fn run(mut self) {
@@ -85,20 +72,11 @@ impl Comparison {
         Replica { peer, checkpoints: checkpoints.unwrap_or_default() }
     }
 
-    /// Fetches another server's checkpoints. `None` if it does not answer, or runs a release without digests.
+    /// Fetches another server's checkpoints. `None` if it does not answer.
     async fn fetch(&self, peer: &RaftPeer) -> Option<Vec<Checkpoint>> {
         let id: Uuid = peer.id.parse().ok()?;
-        let connection = self.raft.peers.connections().borrow().get(&id).copied();
-        if connection.is_some() && self.unsupported.lock().get(&id) == connection.as_ref() {
-            return None;
-        }
         let to = (id.into(), self.raft.peers.address_of(id.into())?);
         let sent = request::send(&self.raft.pool, Priority::Urgent, to, Message::Checkpoints, REQUEST_TIMEOUT).await;
-        if let Some(connection) = connection
-            && sent.as_ref().is_err_and(RequestError::is_unsupported)
-        {
-            self.unsupported.lock().insert(id, connection);
-        }
         let Ok(Response::Checkpoints(mut checkpoints)) = sent else { return None };
         checkpoints.retain(|checkpoint| checkpoint.digest.is_comparable());
         Some(checkpoints)

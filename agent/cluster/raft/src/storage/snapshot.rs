@@ -10,7 +10,6 @@ use std::io::{self, Read, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use agent_store::Store;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
@@ -78,16 +77,6 @@ impl SnapshotFile {
         let mut bytes = vec![0; length.min(rest)];
         read_exact_at(&*self.file, offset, &mut bytes)?;
         Ok(bytes)
-    }
-
-    /// Returns a copy of the snapshot in memory, in the format that servers of earlier versions read. Every copy has
-    /// the same bytes, so an interrupted transfer can resume.
-    pub(crate) fn downgrade(&self) -> io::Result<Self> {
-        let meta = agent_legacy::log::downgrade_snapshot_metadata(&record::write_meta(&self.meta, Vec::new()));
-        let file = MemoryDisk::default().create(TEMPORARY_NAME, 0)?;
-        let fill = |out: &mut dyn Write| Store::downgrade(self.reader(), out).map_err(io::Error::other);
-        write_file(&*file, LEGACY_FORMAT, &meta.map_err(io::Error::other)?, fill)?;
-        open_head(file).map_err(io::Error::other)
     }
 
     /// The snapshot of an empty state.
@@ -237,7 +226,7 @@ impl Snapshots {
         fill: impl FnOnce(&mut dyn Write) -> io::Result<()>,
     ) -> io::Result<Arc<dyn File>> {
         let file = self.disk.create(TEMPORARY_NAME, 0)?;
-        write_file(&*file, FORMAT, &record::write_meta(meta, Vec::new()), fill)?;
+        write_file(&*file, &record::write_meta(meta, Vec::new()), fill)?;
         file.sync()?;
         Ok(file)
     }
@@ -293,12 +282,7 @@ pub(crate) fn names(disk: &dyn Disk) -> io::Result<Vec<String>> {
     Ok(names)
 }
 
-fn write_file(
-    file: &dyn File,
-    format: u32,
-    meta: &[u8],
-    fill: impl FnOnce(&mut dyn Write) -> io::Result<()>,
-) -> io::Result<()> {
+fn write_file(file: &dyn File, meta: &[u8], fill: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> io::Result<()> {
     let start = HEAD_BYTES as u64 + meta.len() as u64;
     let out = FileWriter { file, at: start, crc: crc32fast::Hasher::new() };
     let mut out = io::BufWriter::with_capacity(BUFFER_BYTES, out);
@@ -306,7 +290,7 @@ fn write_file(
     let written = out.into_inner().map_err(io::IntoInnerError::into_error)?;
     let mut head = [0; HEAD_BYTES];
     head[..8].copy_from_slice(&MAGIC);
-    head[8..12].copy_from_slice(&format.to_le_bytes());
+    head[8..12].copy_from_slice(&FORMAT.to_le_bytes());
     head[16..20].copy_from_slice(&u32::try_from(meta.len()).map_err(io::Error::other)?.to_le_bytes());
     head[24..32].copy_from_slice(&(written.at - start).to_le_bytes());
     let mut crc = crc32fast::Hasher::new();
@@ -522,15 +506,5 @@ mod tests {
             assert_eq!(text(&snapshots).as_deref(), Some("body"));
             assert_eq!(snapshots.newest().map(|file| file.meta), Some(meta(5)));
         }
-    }
-
-    #[test]
-    fn a_server_of_an_earlier_version_gets_a_positional_copy() {
-        let (snapshots, _) = open(&MemoryDisk::default(), None).expect("opens");
-        let copy = snapshots.write(&meta(5), |out| Store::default().dump(out)).and_then(|file| file.downgrade());
-        let copy = open_snapshot(copy.expect("translated").file).expect("valid");
-        assert!(hex(&copy).starts_with("71756f736e61700101000000") && hex(&copy).contains("5152545354415445"));
-        assert_eq!((&copy.meta, Store::load(copy.reader()).expect("loads")), (&meta(5), Store::default()));
-        assert_eq!(hex(&copy.downgrade().expect("copied")), hex(&copy));
     }
 }

@@ -5,11 +5,9 @@
 use std::future::{Future, ready};
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use agent_rpc::{FRAME_BYTES_MAX, Pool, Priority, RefusalCode};
-use agent_runtime::clock;
 use agent_store::command::VALUE_BYTES_MAX;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, Stream};
@@ -31,7 +29,7 @@ use super::request::{self, RequestError};
 use crate::command_size;
 use crate::election::observations::Observations;
 use crate::election::timing::{ROUND_TRIP_MAX, SYNC_MAX};
-use crate::election::vote_reason::{Objection, VoteReason};
+use crate::election::vote_reason::VoteReason;
 use crate::membership::peer_directory::Suffrage;
 use crate::storage::file::blocking;
 use crate::storage::log::LogStore;
@@ -76,13 +74,7 @@ impl RaftNetworkFactory<Config> for ClientFactory {
     async fn new_client(&mut self, target: ServerId, node: &Peer) -> PeerClient {
         let configured_address = node.address.clone();
         let context = self.clone();
-        PeerClient {
-            target,
-            configured_address,
-            is_for_heartbeats: false,
-            can_pipeline: AtomicBool::new(true),
-            context,
-        }
+        PeerClient { target, configured_address, is_for_heartbeats: false, context }
     }
 
     async fn new_heartbeat_client(&mut self, target: ServerId, node: &Peer) -> PeerClient {
@@ -98,8 +90,6 @@ pub(crate) struct PeerClient {
     /// openraft uses this client for heartbeats. A message does not show that, since some messages of a stream of
     /// entries have no entries either.
     is_for_heartbeats: bool,
-    /// False once the peer has turned out to run an earlier version.
-    can_pipeline: AtomicBool,
     context: ClientFactory,
 }
 
@@ -123,14 +113,9 @@ impl PeerClient {
                 Failure::Unreachable(refusal.text)
             }
             RequestError::Rpc(agent_rpc::Error::TimedOut(_)) => Failure::TimedOut(timeout),
-            _ if error.is_unsupported() => Failure::Unsupported(error.to_string()),
             RequestError::Rpc(error) => Failure::Unreachable(error.to_string()),
             RequestError::Decode(error) => Failure::Invalid(error.to_string()),
         })
-    }
-
-    pub(super) fn can_pipeline(&self) -> bool {
-        self.can_pipeline.load(Ordering::Relaxed)
     }
 
     /// Sends one message of entries. `follows_batch` is set if the preceding entries are still in flight.
@@ -153,12 +138,6 @@ impl PeerClient {
         self.admit_learner(&vote).await;
         let message = if follows_batch { Message::PipelinedAppend } else { Message::Append };
         let sent = self.send(priority, message(self.stamped(rpc)), timeout).await;
-        match sent {
-            Err(Failure::Unsupported(_)) => self.can_pipeline.store(false, Ordering::Relaxed),
-            // An unreachable peer may come back upgraded, so pipelining is tried again.
-            Err(Failure::Unreachable(_)) => self.can_pipeline.store(true, Ordering::Relaxed),
-            _ => {}
-        }
         let error = |failure| self.rpc_error(RPCTypes::AppendEntries, failure);
         let response = match sent.map_err(error)? {
             Response::Append(response) => response,
@@ -247,7 +226,7 @@ impl PeerClient {
     fn rpc_error(&self, action: RPCTypes, failure: Failure) -> RpcError {
         match failure {
             Failure::TimedOut(timeout) => Timeout { action, id: self.context.id, target: self.target, timeout }.into(),
-            Failure::Unreachable(text) | Failure::Unsupported(text) => Unreachable::new(&AnyError::error(text)).into(),
+            Failure::Unreachable(text) => Unreachable::new(&AnyError::error(text)).into(),
             Failure::Invalid(text) => NetworkError::new(&AnyError::error(text)).into(),
         }
     }
@@ -287,60 +266,24 @@ impl PeerClient {
         }
     }
 
-    /// Sends a vote or pre-vote request. Falls back to the older messages if the voter runs an earlier version, which
-    /// sends an objection only as text.
     async fn send_vote_request(
         &self,
         request: &VoteRequest<Config>,
         timeout: Duration,
         is_pre_vote: bool,
     ) -> Result<(VoteResponse<Config>, VoteReason), Failure> {
-        let start = clock::now();
         let message = Message::RequestVote { request: request.into(), is_pre_vote };
-        let response = match self.send(Priority::Urgent, message, timeout).await {
-            Err(Failure::Unsupported(_)) => {
-                let message = if is_pre_vote { Message::PreVote } else { Message::Vote };
-                let left = timeout.saturating_sub(clock::now().since(start));
-                self.send(Priority::Urgent, message(request.into()), left).await?
-            }
-            response => response?,
-        };
-        match response {
+        match self.send(Priority::Urgent, message, timeout).await? {
             Response::VoteWithObjection { response, objection } => {
                 let reason = VoteReason { text: response.reason.clone(), objection };
-                Ok((response.into(), reason))
-            }
-            Response::Vote(response) => {
-                let text = response.reason.clone();
-                let reason = VoteReason { objection: Objection::from_text(&text), text };
                 Ok((response.into(), reason))
             }
             _ => Err(Failure::wrong_response()),
         }
     }
 
-    /// The snapshot in an encoding that the peer reads.
-    async fn readable_snapshot(&self, body: &SnapshotFile) -> Result<SnapshotFile, StreamingError<Config>> {
-        let address = self.address().map_err(|failure| self.streaming_error(failure))?;
-        let connection = self.context.pool.open(address, Priority::Bulk).await;
-        let connection = connection.map_err(|error| self.streaming_error(Failure::Unreachable(error.to_string())))?;
-        let body = body.clone();
-        if !connection.is_legacy() {
-            return Ok(body);
-        }
-        // A failure is reported as an unreachable peer, so that openraft pauses before the next attempt.
-        blocking(move || body.downgrade()).await.map_err(|error| {
-            tracing::error!(
-                target: "agent.server.raft", peer = %self.target, %error,
-                "cannot send the snapshot to a server of an earlier version: upgrade it"
-            );
-            self.streaming_error(Failure::Unreachable(error.to_string()))
-        })
-    }
-
     /// Sends the snapshot's file in chunks, from where the peer has it.
     async fn send_snapshot(&self, vote: &Vote, body: &SnapshotFile) -> Result<Vote, StreamingError<Config>> {
-        let body = &self.readable_snapshot(body).await?;
         let file = body.file_id().map_err(|error| self.read_error(&error))?;
         let mut offset = 0;
         let mut bytes = Vec::new();
@@ -396,7 +339,7 @@ impl PeerClient {
                 let action = RPCTypes::InstallSnapshot;
                 Timeout { action, id: self.context.id, target: self.target, timeout }.into()
             }
-            Failure::Unreachable(text) | Failure::Unsupported(text) => Unreachable::new(&AnyError::error(text)).into(),
+            Failure::Unreachable(text) => Unreachable::new(&AnyError::error(text)).into(),
             Failure::Invalid(text) => NetworkError::new(&AnyError::error(text)).into(),
         }
     }
@@ -409,9 +352,6 @@ enum Failure {
     TimedOut(Duration),
     #[error("{0}")]
     Unreachable(String),
-    /// The peer runs an earlier version that does not know the message.
-    #[error("{0}")]
-    Unsupported(String),
     #[error("{0}")]
     Invalid(String),
 }

@@ -4,7 +4,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_rpc::{Pool, Refusal, RefusalCode, Service, payload, serve};
+use agent_rpc::{Pool, Service, payload, serve};
 use agent_runtime::clock;
 use agent_runtime::tasks::Tasks;
 use agent_tls::Certificates;
@@ -19,7 +19,7 @@ use super::client::ClientFactory;
 use super::message::{AppendResponseRecord, Message, Request, Response, VoteResponseRecord};
 use super::snapshot_transfer_tests::{LIMITS, LONG, port};
 use crate::election::observations::Observations;
-use crate::election::vote_reason::{Objection, VoteReason};
+use crate::election::vote_reason::Objection;
 use crate::storage::file::MemoryDisk;
 use crate::storage::log::{LogStore, SEGMENT_BYTES_IN_MEMORY};
 use crate::types::{Config, Entry, LogId, Payload, Peer, ServerId, Vote};
@@ -28,10 +28,9 @@ const PURGED: u64 = 9;
 
 type Answer = AppendResponseRecord;
 
-/// Runs `test` with clients whose log begins after entry 9, and with a peer that answers with `respond`; if that
-/// returns `None`, the peer refuses the message as malformed.
+/// Runs `test` with clients whose log begins after entry 9, and with a peer that answers with `respond`.
 async fn with_peer<T, F: Future<Output = T>>(
-    respond: impl Fn(Message) -> Option<Response> + Send + Sync + 'static,
+    respond: impl Fn(Message) -> Response + Send + Sync + 'static,
     test: impl FnOnce(ClientFactory, Peer) -> F,
 ) -> T {
     let tasks = Tasks::new();
@@ -49,9 +48,8 @@ async fn with_peer<T, F: Future<Output = T>>(
     let respond = Arc::new(respond);
     let handler = Arc::new(move |call: agent_rpc::Call| {
         let request: Request = payload::decode(&call.payload).expect("decoded");
-        let response = respond(request.message).map(|response| payload::encode(&response));
-        let reply = response.ok_or_else(|| Refusal::new(RefusalCode::Malformed, "unknown"));
-        Box::pin(async move { reply }) as _
+        let response = payload::encode(&respond(request.message));
+        Box::pin(async move { Ok(response) }) as _
     });
     serve(listener, vec![(Service::Raft, handler)], None, LIMITS, Certificates::default(), &tasks);
     let own = Peer { name: "one".to_owned(), address: "127.0.0.1:1".to_owned() };
@@ -74,7 +72,7 @@ async fn append(
     prev: Option<u64>,
     answer: Answer,
 ) -> Result<AppendResult<Config>, RPCError<Config>> {
-    let respond = move |_| Some(Response::Append(answer.clone()));
+    let respond = move |_| Response::Append(answer.clone());
     with_peer(respond, async |mut clients, peer| {
         let mut client = if is_for_heartbeats {
             clients.new_heartbeat_client(ServerId(2), &peer).await
@@ -121,7 +119,7 @@ async fn a_peer_that_installs_a_snapshot_answers_heartbeats_and_takes_no_entries
 }
 
 /// Whether this server considers itself excluded after a voter's refusal.
-async fn is_excluded_by(respond: impl Fn(Message) -> Option<Response> + Send + Sync + 'static) -> bool {
+async fn is_excluded_by(respond: impl Fn(Message) -> Response + Send + Sync + 'static) -> bool {
     with_peer(respond, async |mut clients, peer| {
         let observed = clients.observed.clone();
         let mut client = clients.new_client(ServerId(2), &peer).await;
@@ -134,35 +132,22 @@ async fn is_excluded_by(respond: impl Fn(Message) -> Option<Response> + Send + S
 }
 
 #[tokio::test]
-async fn an_objection_is_understood_from_voters_of_this_version_and_of_earlier_ones() {
-    let refused = |text: &str| {
-        let response = VoteResponse::<Config>::new(Vote::new(3, ServerId(2)), None, false);
-        VoteResponseRecord::new(&response, text.to_owned())
-    };
-    let current = move |objection| {
-        move |message| match message {
-            Message::RequestVote { is_pre_vote: true, .. } => {
-                Some(Response::VoteWithObjection { response: refused("no"), objection })
-            }
-            other => panic!("{other:?}"),
+async fn a_candidate_understands_an_objection() {
+    let objecting = |objection| {
+        move |message| {
+            assert!(matches!(message, Message::RequestVote { is_pre_vote: true, .. }), "{message:?}");
+            let refused = VoteResponse::<Config>::new(Vote::new(3, ServerId(2)), None, false);
+            Response::VoteWithObjection { response: VoteResponseRecord::new(&refused, "no".to_owned()), objection }
         }
     };
-    assert!(is_excluded_by(current(Some(Objection::NotInConfiguration))).await);
-    assert!(!is_excluded_by(current(None)).await);
-    let earlier = move |text: String| {
-        move |message| match message {
-            Message::RequestVote { .. } => None,
-            Message::PreVote(_) => Some(Response::Vote(refused(&text))),
-            other => panic!("{other:?}"),
-        }
-    };
-    assert!(is_excluded_by(earlier(VoteReason::duplicate_id().text)).await);
-    assert!(!is_excluded_by(earlier("its log is ahead".to_owned())).await);
+    assert!(is_excluded_by(objecting(Some(Objection::NotInConfiguration))).await);
+    assert!(is_excluded_by(objecting(Some(Objection::DuplicateId))).await);
+    assert!(!is_excluded_by(objecting(None)).await);
 }
 
 /// Replicates requests, given as (previous, last) index, from a log that ends at 40. Returns the acknowledged indexes,
 /// with `None` for an error, and what the peer received.
-async fn replicate(sessions: &[&[(u64, u64)]], is_earlier_version: bool) -> (Vec<Option<u64>>, Vec<String>) {
+async fn replicate(requests: &[(u64, u64)]) -> (Vec<Option<u64>>, Vec<String>) {
     let id = |index| LogId::new_term_index(1, index);
     let entries =
         move |prev: u64, last: u64| (prev + 1..=last).map(move |at| Entry { log_id: id(at), payload: Payload::Blank });
@@ -170,12 +155,12 @@ async fn replicate(sessions: &[&[(u64, u64)]], is_earlier_version: bool) -> (Vec
     let respond = move |message| {
         let (kind, record) = match message {
             Message::Append(record) => ("plain", record),
-            Message::PipelinedAppend(record) if !is_earlier_version => ("pipelined", record),
-            _ => return None,
+            Message::PipelinedAppend(record) => ("pipelined", record),
+            other => panic!("{other:?}"),
         };
         let request = record.into_request().unwrap();
         received.send(format!("{}+{} {kind}", request.prev_log_id.unwrap().index, request.entries.len())).unwrap();
-        Some(Response::Append(Answer::Success))
+        Response::Append(Answer::Success)
     };
     let request = |&(prev, last): &(u64, u64)| AppendEntriesRequest::<Config> {
         vote: Vote::new_committed(1, ServerId(1)),
@@ -187,12 +172,10 @@ async fn replicate(sessions: &[&[(u64, u64)]], is_earlier_version: bool) -> (Vec
         clients.log.blocking_append(entries(PURGED, 40)).await.unwrap();
         let mut client = clients.new_client(ServerId(2), &peer).await;
         let mut acknowledged = Vec::new();
-        for session in sessions {
-            let requests = stream::iter(session.iter().map(request).collect::<Vec<_>>());
-            let mut answers = client.stream_append(requests, RPCOption::new(LONG)).await.unwrap();
-            while let Some(answer) = answers.next().await {
-                acknowledged.push(answer.ok().map(|matching| matching.unwrap().unwrap().index));
-            }
+        let requests = stream::iter(requests.iter().map(request).collect::<Vec<_>>());
+        let mut answers = client.stream_append(requests, RPCOption::new(LONG)).await.unwrap();
+        while let Some(answer) = answers.next().await {
+            acknowledged.push(answer.ok().map(|matching| matching.unwrap().unwrap().index));
         }
         acknowledged
     })
@@ -204,24 +187,17 @@ async fn replicate(sessions: &[&[(u64, u64)]], is_earlier_version: bool) -> (Vec
 
 #[tokio::test]
 async fn small_batches_follow_each_other_and_a_large_one_is_awaited() {
-    let (acknowledged, messages) = replicate(&[&[(10, 11), (11, 12), (12, 30), (30, 31)]], false).await;
+    let (acknowledged, messages) = replicate(&[(10, 11), (11, 12), (12, 30), (30, 31)]).await;
     assert_eq!(acknowledged, [11, 12, 30, 31].map(Some));
     assert_eq!(messages, ["10+1 plain", "11+1 pipelined", "12+18 pipelined", "30+1 plain"]);
 }
 
 #[tokio::test]
 async fn no_answer_counts_for_a_later_commit_notice() {
-    let (acknowledged, messages) = replicate(&[&[(10, 11), (11, 11)]], false).await;
+    let (acknowledged, messages) = replicate(&[(10, 11), (11, 11)]).await;
     assert_eq!(acknowledged, [Some(11)]);
     assert_eq!(messages, ["10+1 plain", "11+0 plain"]);
-    let (acknowledged, messages) = replicate(&[&[(10, 11), (11, 11), (11, 12)]], false).await;
+    let (acknowledged, messages) = replicate(&[(10, 11), (11, 11), (11, 12)]).await;
     assert_eq!(acknowledged, [Some(12)]);
     assert_eq!(messages, ["10+1 plain", "11+1 pipelined"]);
-}
-
-#[tokio::test]
-async fn a_follower_of_an_earlier_version_gets_one_batch_at_a_time() {
-    let (acknowledged, messages) = replicate(&[&[(10, 11), (11, 12)], &[(11, 12), (12, 13)]], true).await;
-    assert_eq!(acknowledged, [Some(11), None, Some(12), Some(13)]);
-    assert_eq!(messages, ["10+1 plain", "11+1 plain", "12+1 plain"]);
 }

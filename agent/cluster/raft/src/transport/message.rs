@@ -52,8 +52,6 @@ impl AdmissionRecord {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Message {
     Append(AppendRequestRecord),
-    Vote(VoteRequestRecord),
-    PreVote(VoteRequestRecord),
     Transfer(TransferRequestRecord),
     Snapshot(SnapshotChunk),
     Operate(Operation),
@@ -61,31 +59,30 @@ pub(crate) enum Message {
     AdmitLearner(AdmissionRecord),
     /// Asks whether the disk takes more entries: it is neither full nor slow.
     HasSpace,
-    /// Like `Vote` and `PreVote`, and answered with `VoteWithObjection`. Earlier versions refuse it as malformed.
+    /// Asks for a vote or pre-vote, and is answered with `VoteWithObjection`.
     RequestVote {
         request: VoteRequestRecord,
         is_pre_vote: bool,
     },
-    /// Asks for the address that the server advertises. Earlier versions refuse it as malformed.
+    /// Asks for the address that the server advertises.
     Address,
-    /// Asks for the recent digests of the state. Earlier versions refuse it as malformed.
+    /// Asks for the recent digests of the state.
     Checkpoints,
-    /// Asks which cluster the server belongs to. Earlier versions refuse it as malformed.
+    /// Asks which cluster the server belongs to.
     Affiliation,
-    /// Like `Append`, after entries that may still be on their way. Earlier versions refuse it as malformed.
+    /// Like `Append`, after entries that may still be on their way.
     PipelinedAppend(AppendRequestRecord),
-    /// Asks for the term of the server's last vote. Earlier versions refuse it as malformed.
+    /// Asks for the term of the server's last vote.
     Term,
-    /// Asks how long a sync of the log takes, and measures the round trip. Earlier versions refuse it as malformed.
+    /// Asks how long a sync of the log takes, and measures the round trip.
     SyncTime,
-    /// Asks whether the disk is full, and not merely slow. Earlier versions refuse it as malformed.
+    /// Asks whether the disk is full, and not merely slow.
     IsFull,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Response {
     Append(AppendResponseRecord),
-    Vote(VoteResponseRecord),
     Transfer(TransferResponseRecord),
     Snapshot(SnapshotChunkResponse),
     Operation(OperationResult),
@@ -113,10 +110,9 @@ pub(crate) struct AppendRequestRecord {
     pub(crate) prev: Option<LogIdRecord>,
     commit: Option<LogIdRecord>,
     entries: Vec<EntryRecord>,
-    /// Stamps of earlier entries, which the follower compares with its own. Earlier versions send none.
-    #[serde(default)]
+    /// Stamps of earlier entries, which the follower compares with its own.
     pub(crate) stamps: Vec<StampRecord>,
-    /// The leader lacks a quorum, so this message renews no lease. Earlier versions ignore it.
+    /// The leader lacks a quorum, so this message renews no lease.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_stepped_down: bool,
 }
@@ -350,9 +346,9 @@ pub(crate) fn id_bytes(id: ServerId) -> IdBytes {
 mod tests {
     use std::collections::BTreeMap;
 
-    use agent_legacy::rpc::{downgrade_request, downgrade_response, upgrade_request, upgrade_response};
     use agent_rpc::payload;
     use agent_store::command::{Command, KvCommand};
+    use serde::de::DeserializeOwned;
 
     use super::*;
     use crate::types::{Membership, Peer};
@@ -361,73 +357,94 @@ mod tests {
         LogId::new_term_index(term, index)
     }
 
-    const RAFT: u8 = agent_rpc::Service::Raft as u8;
+    /// Server 3 as [`IdBytes`], and as a number.
+    const ID: &[u8] = b"\xdc\0\x10\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x03";
+    const NUMBER: &[u8] = b"\xc4\x10\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x03";
+    /// Entry 7 of term 4.
+    const LAST: &[u8] = b"\x82\xa4term\x04\xa5index\x07";
 
-    /// The bytes that release 5711484 reads for a message.
-    fn positional(message: Message) -> Vec<u8> {
-        downgrade_request(RAFT, &payload::encode(&Request { to: [9; 16], cluster: None, message })).expect("translated")
+    /// A vote, and its bytes.
+    fn golden_vote() -> (Vote, Vec<u8>) {
+        (Vote::new(5, ServerId(3)), [&b"\x83\xa4term\x05\xa6server"[..], ID, b"\xa9committed\xc2"].concat())
     }
 
+    /// Checks that `value` is sent as the parts of `golden`, and read from them.
     #[track_caller]
-    fn check_golden(message: Message, golden: &str) {
-        let asked = format!("{message:?}");
-        let bytes = positional(message);
-        let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-        let head = format!("01{}", "09".repeat(16));
-        assert_eq!(hex.strip_prefix(&head), Some(golden));
-        let again: Request = payload::decode(&upgrade_request(RAFT, &bytes).expect("translated").0).expect("decoded");
-        assert_eq!((again.to, format!("{:?}", again.message)), ([9; 16], asked));
-    }
-
-    /// The bytes that release 5711484 sends for a response.
-    #[track_caller]
-    fn positional_response(response: &Response) -> Vec<u8> {
-        let (_, caller) = upgrade_request(RAFT, &positional(Message::HasSpace)).expect("translated");
-        let bytes = downgrade_response(caller, &payload::encode(response)).expect("translated");
-        assert_eq!(upgrade_response(RAFT, &bytes).expect("translated"), payload::encode(response));
-        bytes
+    fn check_golden<T: Serialize + DeserializeOwned + std::fmt::Debug>(value: T, golden: &[&[u8]]) {
+        let golden = golden.concat();
+        assert_eq!(payload::encode(&value).escape_ascii().to_string(), golden.escape_ascii().to_string());
+        assert_eq!(format!("{:?}", payload::decode::<T>(&golden).expect("decoded")), format!("{value:?}"));
     }
 
     #[test]
     fn requests_have_these_bytes() {
-        let id = "00000000000000000000000000000003";
-        let vote = Vote::new(5, ServerId(3));
+        let (vote, voted) = golden_vote();
+        let to = id_bytes(ServerId(3));
+        check_golden(
+            Request { to, cluster: Some(Uuid::from_u128(3)), message: Message::HasSpace },
+            &[b"\x83\xa2to", ID, b"\xa7cluster", NUMBER, b"\xa7message\xa8HasSpace"],
+        );
         let request = VoteRequest::<Config>::new(vote, Some(at(4, 7)));
-        check_golden(Message::Vote((&request).into()), &format!("0105{id}0001040700"));
-        check_golden(Message::PreVote((&request).into()), &format!("0205{id}0001040700"));
-        let set = KvCommand::Set { key: "k".to_owned(), value: b"v"[..].into(), flags: 0 };
-        let command = Payload::Normal(Proposal { at: WallTime::from_micros(2), command: Command::Kv(set).into() });
-        let append = AppendEntriesRequest::<Config> {
-            vote: Vote::new_committed(5, ServerId(3)),
-            prev_log_id: Some(at(4, 7)),
-            leader_commit: None,
-            entries: vec![
-                Entry { log_id: at(5, 8), payload: Payload::Blank },
-                Entry { log_id: at(5, 9), payload: command },
+        check_golden(
+            Message::RequestVote { request: (&request).into(), is_pre_vote: true },
+            &[
+                b"\x81\xabRequestVote\x82\xa7request\x83\xa4vote",
+                &voted,
+                b"\xa4last",
+                LAST,
+                b"\xa8transfer\xc2\xabis_pre_vote\xc3",
             ],
-        };
-        let golden = format!("0005{id}0101040700020508000509{}", GOLDEN_COMMAND);
-        check_golden(Message::Append(append.clone().into()), &golden);
-        let stamps = vec![Stamp { id: at(4, 6), at: WallTime::from_micros(1) }.into()];
-        let stamped = Message::Append(AppendRequestRecord { stamps, ..append.clone().into() });
-        let end = b"\xa6stamps\x91\x82\xa2id\x82\xa4term\x04\xa5index\x06\xa9at_micros\x01";
-        assert!(payload::encode(&stamped).ends_with(end));
-        assert_eq!(positional(stamped), positional(Message::Append(append.into())));
-        let file = SnapshotFileId { last: Some(at(4, 7).into()), size: 300, crc: 1 };
-        let chunk = SnapshotChunk { vote: (&vote).into(), file, offset: 2, bytes: b"xy".to_vec() };
-        check_golden(Message::Snapshot(chunk), &format!("0405{id}00010407ac020102027879"));
-        check_golden(Message::Operate(Operation::Transfer(Some(5))), "05010105");
-        check_golden(Message::AdmitLearner(AdmissionRecord::new(&vote, 0)), &format!("0605{id}00"));
-        check_golden(Message::HasSpace, "07");
-        check_golden(Message::Address, "09");
-        let typed = |is_pre_vote| Message::RequestVote { request: (&request).into(), is_pre_vote };
-        check_golden(typed(false), &format!("0805{id}000104070000"));
-        check_golden(typed(true), &format!("0805{id}000104070001"));
-        let transfer = TransferRequestRecord { from: (&vote).into(), to: [1; 16], last: None };
-        check_golden(Message::Transfer(transfer), &format!("0305{id}00{}00", "01".repeat(16)));
+        );
+        let file = SnapshotFileId { last: None, size: 300, crc: 1 };
+        check_golden(
+            Message::Snapshot(SnapshotChunk { vote: (&vote).into(), file, offset: 2, bytes: b"xy".to_vec() }),
+            &[
+                b"\x81\xa8Snapshot\x84\xa4vote",
+                &voted,
+                b"\xa4file\x83\xa4last\xc0\xa4size\xcd\x01\x2c\xa3crc\x01\xa6offset\x02\xa5bytes\xc4\x02xy",
+            ],
+        );
+        check_golden(
+            Message::Transfer(TransferRequestRecord { from: (&vote).into(), to, last: None }),
+            &[b"\x81\xa8Transfer\x83\xa4from", &voted, b"\xa2to", ID, b"\xa4last\xc0"],
+        );
+        check_golden(Message::Operate(Operation::Transfer(Some(3))), &[b"\x81\xa7Operate\x81\xa8Transfer", NUMBER]);
+        check_golden(Message::Operate(Operation::Remove(3)), &[b"\x81\xa7Operate\x81\xa6Remove", NUMBER]);
+        check_golden(Message::AdmitLearner(AdmissionRecord::new(&vote, 0)), &[b"\x81\xacAdmitLearner", &voted]);
+        check_golden(Message::Address, &[b"\xa7Address"]);
+        check_golden(Message::Checkpoints, &[b"\xabCheckpoints"]);
+        check_golden(Message::Affiliation, &[b"\xabAffiliation"]);
+        check_golden(Message::Term, &[b"\xa4Term"]);
+        check_golden(Message::SyncTime, &[b"\xa8SyncTime"]);
+        check_golden(Message::IsFull, &[b"\xa6IsFull"]);
     }
 
-    const GOLDEN_COMMAND: &str = "01040200016b017600";
+    #[test]
+    fn entries_have_these_bytes() {
+        let (vote, voted) = golden_vote();
+        let record = || {
+            let command = Command::Kv(KvCommand::Delete { key: "k".to_owned() }).into();
+            let payloads = [Payload::Blank, Payload::Normal(Proposal { at: WallTime::from_micros(2), command })];
+            let entries = payloads.map(|payload| Entry { log_id: at(4, 7), payload }).into();
+            let append = AppendEntriesRequest::<Config> { vote, prev_log_id: None, leader_commit: None, entries };
+            let stamps = vec![Stamp { id: at(4, 7), at: WallTime::from_micros(1) }.into()];
+            AppendRequestRecord { stamps, has_stepped_down: true, ..append.into() }
+        };
+        let golden: &[&[u8]] = &[
+            b"\x86\xa4vote",
+            &voted,
+            b"\xa4prev\xc0\xa6commit\xc0\xa7entries\x92\x82\xa2at",
+            LAST,
+            b"\xa7payload\xa5Blank\x82\xa2at",
+            LAST,
+            b"\xa7payload\x81\xa7Command\x82\xa9at_micros\x02\xa7command\x81\xa2Kv\x81\xa6Delete\x81\xa3key\xa1k",
+            b"\xa6stamps\x91\x82\xa2id",
+            LAST,
+            b"\xa9at_micros\x01\xb0has_stepped_down\xc3",
+        ];
+        check_golden(Message::Append(record()), &[b"\x81\xa6Append", &golden.concat()]);
+        check_golden(Message::PipelinedAppend(record()), &[b"\x81\xafPipelinedAppend", &golden.concat()]);
+    }
 
     #[test]
     fn entries_survive_encoding() {
@@ -447,35 +464,65 @@ mod tests {
 
     #[test]
     fn responses_have_these_bytes() {
-        assert_eq!(&positional_response(&Response::NoLog)[..], b"\x01\x05");
-        assert_eq!(&positional_response(&Response::Admitted)[..], b"\x01\x06");
-        assert_eq!(&positional_response(&Response::HasSpace(true))[..], b"\x01\x07\x01");
-        let refused = VoteResponse::<Config>::new(Vote::new(7, ServerId(2)), None, false);
-        let id = [&[0; 15][..], &[2]].concat();
-        let plain = Response::Vote(VoteResponseRecord::new(&refused, "no".to_owned()));
-        assert_eq!(positional_response(&plain)[..], [&b"\x01\x01\x07"[..], &id, b"\x00\x00\x00\x02no"].concat());
-        let typed = |objection| {
-            let response = VoteResponseRecord::new(&refused, "no".to_owned());
-            positional_response(&Response::VoteWithObjection { response, objection })
+        let (vote, voted) = golden_vote();
+        let record = VoteRecord::from(&vote);
+        let append = |response, golden: &[u8], contents: &[u8]| {
+            check_golden(Response::Append(response), &[b"\x81\xa6Append", golden, contents]);
         };
-        let golden = |end: &[u8]| [&b"\x01\x08\x07"[..], &id, b"\x00\x00\x00\x02no", end].concat();
-        assert_eq!(typed(None)[..], golden(b"\x00"));
-        assert_eq!(typed(Some(Objection::NotInConfiguration))[..], golden(b"\x01\x00"));
-        assert_eq!(typed(Some(Objection::DuplicateId))[..], golden(b"\x01\x01"));
+        append(AppendResponseRecord::Success, b"\xa7Success", b"");
+        append(AppendResponseRecord::Conflict, b"\xa8Conflict", b"");
+        append(AppendResponseRecord::Partial(Some(at(4, 7).into())), b"\x81\xa7Partial", LAST);
+        append(AppendResponseRecord::HigherVote(record), b"\x81\xaaHigherVote", &voted);
+        let snapshot = |response, golden: &[u8], contents: &[u8]| {
+            check_golden(Response::Snapshot(response), &[b"\x81\xa8Snapshot", golden, contents]);
+        };
+        snapshot(SnapshotChunkResponse::Received(2), b"\x81\xa8Received", b"\x02");
+        snapshot(SnapshotChunkResponse::Installed(record), b"\x81\xa9Installed", &voted);
+        snapshot(SnapshotChunkResponse::HigherVote(record), b"\x81\xaaHigherVote", &voted);
+        snapshot(SnapshotChunkResponse::Damaged, b"\xa7Damaged", b"");
+        let transfer = |response, golden: &[u8], contents: &[u8]| {
+            check_golden(Response::Transfer(response), &[b"\x81\xa8Transfer", golden, contents]);
+        };
+        transfer(TransferResponseRecord::Accepted, b"\xa8Accepted", b"");
+        transfer(TransferResponseRecord::VoteChanged(record), b"\x81\xabVoteChanged", &voted);
+        transfer(TransferResponseRecord::NotFlushed(None), b"\x81\xaaNotFlushed", b"\xc0");
+        check_golden(Response::Operation(OperationResult::Done("n".into())), &[b"\x81\xa9Operation\x81\xa4Done\xa1n"]);
+        check_golden(Response::NoLog, &[b"\xa5NoLog"]);
+        check_golden(Response::Admitted, &[b"\xa8Admitted"]);
+        check_golden(Response::Checkpoints(Vec::new()), &[b"\x81\xabCheckpoints\x90"]);
+        check_golden(Response::HasSpace(true), &[b"\x81\xa8HasSpace\xc3"]);
+        check_golden(Response::IsFull(true), &[b"\x81\xa6IsFull\xc3"]);
+        check_golden(Response::Address("a".to_owned()), &[b"\x81\xa7Address\xa1a"]);
+        check_golden(Response::Term(5), &[b"\x81\xa4Term\x05"]);
+        check_golden(Response::SyncTime { ms: 5 }, &[b"\x81\xa8SyncTime\x81\xa2ms\x05"]);
+        check_golden(
+            Response::Affiliation(Affiliation { voters: vec![ServerId(3)], ..Affiliation::default() }),
+            &[b"\x81\xabAffiliation\x84\xa7cluster\xc0\xa6voters\x91", NUMBER, b"\xa6leader\xc0\xa9voted_for\xc0"],
+        );
     }
 
     #[test]
-    fn responses_survive_encoding() {
-        let higher = AppendResponseRecord::HigherVote((&Vote::new(7, ServerId(2))).into());
-        let partial = AppendResponseRecord::Partial(Some(at(1, 2).into()));
-        for response in [AppendResponseRecord::Success, AppendResponseRecord::Conflict, partial, higher] {
-            let bytes = positional_response(&Response::Append(response.clone()));
-            let bytes = upgrade_response(RAFT, &bytes).expect("translated");
-            let Response::Append(record) = payload::decode(&bytes).expect("decoded") else { panic!("another") };
-            assert_eq!(record, response);
+    fn a_refused_vote_has_these_bytes() {
+        let (vote, voted) = golden_vote();
+        let refused = VoteResponse::<Config>::new(vote, Some(at(4, 7)), false);
+        let record = || VoteResponseRecord::new(&refused, "no".to_owned());
+        assert_eq!(VoteResponse::<Config>::from(record()), refused);
+        for (objection, golden) in [
+            (None, &b"\xc0"[..]),
+            (Some(Objection::NotInConfiguration), b"\xb2NotInConfiguration"),
+            (Some(Objection::DuplicateId), b"\xabDuplicateId"),
+        ] {
+            check_golden(
+                Response::VoteWithObjection { response: record(), objection },
+                &[
+                    b"\x81\xb1VoteWithObjection\x82\xa8response\x84\xa4vote",
+                    &voted,
+                    b"\xa7granted\xc2\xa4last",
+                    LAST,
+                    b"\xa6reason\xa2no\xa9objection",
+                    golden,
+                ],
+            );
         }
-        let response = VoteResponse::<Config>::new(Vote::new(7, ServerId(2)), Some(at(1, 2)), false);
-        let record = VoteResponseRecord::new(&response, "no".to_owned());
-        assert_eq!(VoteResponse::<Config>::from(record), response);
     }
 }

@@ -112,9 +112,8 @@ impl Pipeline<'_> {
     }
 
     fn is_full(&self) -> bool {
-        let entries_max = if self.client.can_pipeline() { ENTRIES_IN_FLIGHT_MAX } else { 1 };
         let bytes: u32 = self.in_flight.iter().map(|request| request.bytes).sum();
-        self.entries_in_flight() >= entries_max || bytes >= BYTES_IN_FLIGHT_MAX
+        self.entries_in_flight() >= ENTRIES_IN_FLIGHT_MAX || bytes >= BYTES_IN_FLIGHT_MAX
     }
 
     fn entries_in_flight(&self) -> usize {

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use agent_rpc::{Error, Pool, Priority, RefusalCode, Service, payload};
+use agent_rpc::{Error, Pool, Priority, Service, payload};
 use bytes::Bytes;
 
 use super::message::{Message, Request, Response, id_bytes};
@@ -16,13 +16,6 @@ pub(crate) enum RequestError {
     /// The other server answered with something else than a response.
     #[error(transparent)]
     Decode(#[from] payload::DecodeError),
-}
-
-impl RequestError {
-    /// Whether the other server runs an earlier version that does not know the message.
-    pub(crate) fn is_unsupported(&self) -> bool {
-        matches!(self, Self::Rpc(Error::Refused { refusal, .. }) if refusal.code == RefusalCode::Malformed)
-    }
 }
 
 pub(crate) async fn send(

@@ -1,6 +1,6 @@
 //! Refuses the Raft messages of other clusters before `server` acts on them.
 //!
-//! Two different cluster IDs decide at once. But earlier versions have none, and the copies of a cluster's disks have
+//! Two different cluster IDs decide at once. But a new cluster has none yet, and the copies of a cluster's disks have
 //! the same. So a leader that is no voter here is followed only if one of the voters follows it: it
 //! may have joined while this server was away.
 
@@ -52,9 +52,7 @@ impl Server {
             }
             Message::Snapshot(chunk) => self.check_leader(chunk.vote.into(), has_id, from),
             Message::Transfer(record) => self.check_leader(record.from.into(), has_id, from),
-            Message::Vote(request) | Message::PreVote(request) | Message::RequestVote { request, .. } if !has_id => {
-                self.check_candidate_without_id(request.vote.into())
-            }
+            Message::RequestVote { request, .. } if !has_id => self.check_candidate_without_id(request.vote.into()),
             _ => Ok(()),
         }
     }

@@ -1,4 +1,4 @@
-//! Messages of other clusters, also of earlier versions without a cluster ID, before and after this one has its ID.
+//! Messages of other clusters, also of those without a cluster ID, before and after this one has its ID.
 
 use std::time::Duration;
 

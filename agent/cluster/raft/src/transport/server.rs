@@ -135,13 +135,7 @@ impl Server {
             // metrics may show the vote only later.
             Message::Term => self.log.vote().map_or(Response::NoLog, |vote| Response::Term(vote.leader_id.term)),
             Message::SyncTime => Response::SyncTime { ms: millis(self.log.sync_time()) },
-            // Earlier versions send these two messages, and recognise an objection by its text.
-            Message::Vote(request) => Response::Vote(self.vote(request.into(), from, false).await?.0),
-            Message::PreVote(request) => Response::Vote(self.vote(request.into(), from, true).await?.0),
-            Message::RequestVote { request, is_pre_vote } => {
-                let (response, reason) = self.vote(request.into(), from, is_pre_vote).await?;
-                Response::VoteWithObjection { response, objection: reason.objection }
-            }
+            Message::RequestVote { request, is_pre_vote } => self.vote(request.into(), from, is_pre_vote).await?,
             Message::Transfer(record) => Response::Transfer(self.transfer(record).await?),
             Message::Snapshot(chunk) if self.needs_admission(&Vote::from(chunk.vote)) => Response::NoLog,
             Message::Snapshot(chunk) => Response::Snapshot(self.receive_snapshot(chunk).await?),
@@ -277,12 +271,7 @@ impl Server {
         response.await.map(Into::into).map_err(failed)
     }
 
-    async fn vote(
-        &self,
-        request: VoteRequest<Config>,
-        from: IpAddr,
-        is_pre_vote: bool,
-    ) -> Result<(VoteResponseRecord, VoteReason), Refusal> {
+    async fn vote(&self, request: VoteRequest<Config>, from: IpAddr, is_pre_vote: bool) -> Result<Response, Refusal> {
         let core = &self.reconfiguration.core;
         let peers = &self.observed.peers;
         let (response, reason) = match self.check_candidate(&request, from) {
@@ -299,7 +288,8 @@ impl Server {
             }
         };
         self.observed.elections.cast_vote(&request, response.vote_granted, &reason.text, is_pre_vote);
-        Ok((VoteResponseRecord::new(&response, reason.text.clone()), reason))
+        let VoteReason { text, objection } = reason;
+        Ok(Response::VoteWithObjection { response: VoteResponseRecord::new(&response, text), objection })
     }
 
     /// Refuses candidates for reasons beyond the rules of Raft, since those rules assume that servers have kept
