@@ -17,7 +17,7 @@ use agent_runtime::{clock, sockets};
 use agent_tls::RpcClient;
 use agent_tls::handshake::{self, explain};
 use bytes::{Bytes, BytesMut};
-use futures_util::{FutureExt, StreamExt};
+use futures_util::StreamExt;
 use parking_lot::{Mutex, MutexGuard};
 use shared_time::Moment;
 use socket2::{SockRef, TcpKeepalive};
@@ -33,11 +33,8 @@ use super::liveness::{Liveness, Watched};
 use super::outbox::{Outbox, WRITE_BYTES, write_frames};
 use super::send_buffer::{Retractions, SendBuffer};
 use super::stream::{Halves, ReadHalf, Stream};
-use super::wire::{
-    Codec, Frame, HELLO_BYTES, TLS_DEMANDED, VERSION_ABANDON, VERSION_INTERLEAVED, VERSION_TAGGED, WireError, hello,
-    read_welcome,
-};
-use super::{DialError, Error, FRAME_BYTES_MAX, Priority, Refusal, Service, Unsent, legacy};
+use super::wire::{Codec, Frame, HELLO_BYTES, TLS_DEMANDED, VERSION_ABANDON, WireError, hello, read_welcome};
+use super::{DialError, Error, FRAME_BYTES_MAX, Priority, Refusal, Service, Unsent};
 
 /// A peer that reads nothing for this long is given up, and so is one that sends nothing while a call is overdue.
 pub(super) const STALL_MAX: Duration = Duration::from_secs(10);
@@ -85,8 +82,6 @@ struct Shared {
     pending: Mutex<PendingCalls>,
     has_frames: Notify,
     liveness: Arc<Liveness>,
-    /// Like `liveness`, but only by the bytes that arrive.
-    replies: Arc<Liveness>,
     retractions: Retractions,
     closed: CancellationToken,
 }
@@ -94,10 +89,6 @@ struct Shared {
 struct PendingCalls {
     calls: BTreeMap<u64, PendingCall>,
     outbox: Outbox<()>,
-    /// The latest `sent_at` of the calls that were answered.
-    latest_answered: Option<Instant>,
-    /// The ID of the last frame that began to leave.
-    latest_begun: Option<u64>,
     is_closed: bool,
 }
 
@@ -106,8 +97,6 @@ struct PendingCall {
     is_write: bool,
     /// Set when the request begins to leave.
     sent_at: Option<Instant>,
-    /// Set when the next frame begins to leave. An earlier version has then got the whole request.
-    followed_at: Option<Instant>,
 }
 
 #[derive(Clone, Copy)]
@@ -160,22 +149,14 @@ impl Connection {
         tasks: &Tasks,
     ) -> Self {
         let Halves { read, write, is_encrypted } = halves;
-        let pending = PendingCalls {
-            calls: BTreeMap::new(),
-            outbox: Outbox::new(version),
-            latest_answered: None,
-            latest_begun: None,
-            is_closed: false,
-        };
+        let pending = PendingCalls { calls: BTreeMap::new(), outbox: Outbox::new(), is_closed: false };
         let shared = Arc::new(Shared {
             pending: Mutex::new(pending),
             has_frames: Notify::new(),
             liveness: Arc::default(),
-            replies: Arc::default(),
             retractions: Retractions::default(),
             closed: CancellationToken::new(),
         });
-        let read = Watched::new(read, Arc::clone(&shared.replies));
         let read = Box::new(Watched::new(read, Arc::clone(&shared.liveness)));
         let write = Box::new(Watched::new(write, Arc::clone(&shared.liveness)));
         let token = tasks.token();
@@ -211,11 +192,6 @@ impl Connection {
         self.inner.is_encrypted
     }
 
-    /// Whether the peer runs an earlier version, which reads only the positional encoding, without field names.
-    pub fn is_legacy(&self) -> bool {
-        self.inner.version < VERSION_TAGGED
-    }
-
     pub fn priority(&self) -> Priority {
         self.inner.priority
     }
@@ -237,7 +213,7 @@ impl Connection {
     /// Sends a request and returns the response. The handler has the time until `deadline`; the time on the link is
     /// added while the peer is heard.
     pub async fn call(&self, service: Service, payload: Bytes, deadline: Moment) -> Result<Bytes, Error> {
-        self.call_as(self.new_call(false), service, payload, deadline).await
+        self.send(self.new_call(false), service, payload, deadline).await
     }
 
     /// Like [`Self::call`], for a request that must not arrive once it is given up, or its caller is gone.
@@ -245,7 +221,7 @@ impl Connection {
         presence::check()
             .map_err(|gone| Error::NeverSent { address: self.address(), reason: Unsent::Abandoned(gone) })?;
         let call = self.new_call(true);
-        let mut response = std::pin::pin!(self.call_as(call, service, payload, deadline));
+        let mut response = std::pin::pin!(self.send(call, service, payload, deadline));
         if let Some(caller) = presence::current() {
             tokio::select! {
                 biased;
@@ -258,14 +234,6 @@ impl Connection {
 
     fn new_call(&self, is_write: bool) -> NewCall {
         NewCall { id: self.inner.next.fetch_add(1, Ordering::Relaxed), is_write }
-    }
-
-    async fn call_as(&self, call: NewCall, service: Service, payload: Bytes, deadline: Moment) -> Result<Bytes, Error> {
-        if !self.is_legacy() {
-            return self.send(call, service, payload, deadline).await;
-        }
-        // The future is boxed, so that the many blocking queries take no memory for it.
-        legacy::call(self.address(), service, payload, |sent| self.send(call, service, sent, deadline)).boxed().await
     }
 
     async fn send(&self, call: NewCall, service: Service, payload: Bytes, deadline: Moment) -> Result<Bytes, Error> {
@@ -326,21 +294,8 @@ impl Inner {
 
     /// The end of a call, as far as is known now.
     fn expiry(&self, id: u64, start: Instant, within: Duration) -> Instant {
-        let pending = self.shared.lock();
-        let call = pending.calls.get(&id);
-        let sent_at = call.and_then(|call| call.sent_at);
-        let expiry = self.shared.liveness.expiry(sent_at.unwrap_or(start), within);
-        if self.version >= VERSION_INTERLEAVED {
-            return expiry;
-        }
-        // An earlier version drops a late handler without a notice. It replies in order, so no reply is on its way once
-        // it has answered a request from after the time limit, or while it only reads further requests.
-        let is_passed_over = sent_at.is_some_and(|at| pending.latest_answered > Some(at + within));
-        match call.and_then(|call| call.followed_at) {
-            _ if is_passed_over => start,
-            Some(followed_at) => expiry.min(self.shared.replies.expiry(followed_at, within)),
-            None => expiry,
-        }
+        let sent_at = self.shared.lock().calls.get(&id).and_then(|call| call.sent_at);
+        self.shared.liveness.expiry(sent_at.unwrap_or(start), within)
     }
 }
 
@@ -372,7 +327,7 @@ impl Shared {
             return Err(Unsent::TooMany(RPC_CALLS.max()));
         }
         let (sender, outcome) = oneshot::channel();
-        pending.calls.insert(request.id(), PendingCall { outcome: sender, is_write, sent_at: None, followed_at: None });
+        pending.calls.insert(request.id(), PendingCall { outcome: sender, is_write, sent_at: None });
         pending.outbox.push(request, ());
         drop(pending);
         self.has_frames.notify_one();
@@ -381,11 +336,8 @@ impl Shared {
 
     fn fill(&self, bytes: &mut BytesMut) {
         let now = Instant::now();
-        let PendingCalls { calls, outbox, latest_begun, .. } = &mut *self.lock();
+        let PendingCalls { calls, outbox, .. } = &mut *self.lock();
         outbox.fill(bytes, |id| {
-            if let Some(previous) = latest_begun.replace(id).and_then(|id| calls.get_mut(&id)) {
-                previous.followed_at = Some(now);
-            }
             if let Some(call) = calls.get_mut(&id) {
                 call.sent_at.get_or_insert(now);
             }
@@ -396,7 +348,6 @@ impl Shared {
         let mut pending = self.lock();
         // The call is missing if its caller has given up.
         if let Some(call) = pending.calls.remove(&id) {
-            pending.latest_answered = pending.latest_answered.max(call.sent_at);
             let _ = call.outcome.send(outcome);
         }
     }

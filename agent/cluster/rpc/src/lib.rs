@@ -2,16 +2,15 @@
 //!
 //! The first byte of a connection names its protocol. Consul uses 0 to 9, and the connections of its agents go to a
 //! [`ConsulHandler`]; this one is [`wire::PROTOCOL`]. The agent starts [`serve`] with a handler for each [`Service`],
-//! and gives a [`Pool`] to the modules that call other agents. Payloads are opaque here, except that `legacy`
-//! translates them for earlier versions. A connection that begins with a TLS handshake has the same protocol inside, so
-//! a server with a certificate serves plain and encrypted connections together.
+//! and gives a [`Pool`] to the modules that call other agents. Payloads are opaque here. A connection that begins with
+//! a TLS handshake has the same protocol inside, so a server with a certificate serves plain and encrypted connections
+//! together.
 
 mod answer_order;
 mod connection;
 mod consul_calls;
 #[cfg(test)]
 mod consul_calls_tests;
-mod legacy;
 mod liveness;
 pub mod msgpack;
 mod outbox;
@@ -136,7 +135,7 @@ pub enum RefusalCode {
     /// The handler started and failed.
     #[error("failed")]
     Failed,
-    /// The request contradicts what the agent has committed. Earlier versions refuse it with [`RefusalCode::Failed`].
+    /// The request contradicts what the agent has committed.
     #[error("conflict")]
     Conflict,
     /// A refusal code that only a later version knows.

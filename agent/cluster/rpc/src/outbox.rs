@@ -1,8 +1,7 @@
 //! The frames that wait for a connection's writer, and the order in which they leave.
 //!
 //! Frames of similar size share a *lane*, and the lanes take turns of [`PART_BYTES`]. A frame therefore waits for a few
-//! parts of the larger ones, however many they are. A peer of an earlier version reads no parts, so there it waits for
-//! one whole frame of each lane.
+//! parts of the larger ones, however many they are.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +11,7 @@ use tokio::sync::Notify;
 
 use super::connection::flush;
 use super::stream::WriteHalf;
-use super::wire::{Frame, LANES, PART_BYTES, VERSION_INTERLEAVED, lane_of, write_part_head};
+use super::wire::{Frame, LANES, PART_BYTES, lane_of, write_part_head};
 
 /// Bytes collected for one write. A new frame waits for them.
 pub(super) const WRITE_BYTES: usize = 2 * PART_BYTES;
@@ -21,7 +20,6 @@ pub(super) const WRITE_BYTES: usize = 2 * PART_BYTES;
 pub(super) struct Outbox<T> {
     lanes: [Lane<T>; LANES],
     turn: usize,
-    can_interleave: bool,
 }
 
 struct Lane<T> {
@@ -32,9 +30,9 @@ struct Lane<T> {
 }
 
 impl<T> Outbox<T> {
-    pub(super) fn new(version: u8) -> Self {
+    pub(super) fn new() -> Self {
         let lanes = std::array::from_fn(|_| Lane { waiting: BTreeMap::new(), rest: None });
-        Self { lanes, turn: 0, can_interleave: version >= VERSION_INTERLEAVED }
+        Self { lanes, turn: 0 }
     }
 
     pub(super) fn push(&mut self, frame: Frame, kept: T) {
@@ -58,12 +56,12 @@ impl<T> Outbox<T> {
     }
 
     /// Removes the frames of this call. One that has begun to leave ends with an empty part, which makes the peer drop
-    /// it. An earlier version gets it whole, before any other frame.
+    /// it.
     pub(super) fn withdraw(&mut self, id: u64) {
         for lane in &mut self.lanes {
             lane.waiting.remove(&(id, false));
             lane.waiting.remove(&(id, true));
-            if let Some((_, rest)) = lane.rest.as_mut().filter(|(begun, _)| self.can_interleave && *begun == id) {
+            if let Some((_, rest)) = lane.rest.as_mut().filter(|(begun, _)| *begun == id) {
                 *rest = Bytes::new().chain(Bytes::new());
             }
         }
@@ -76,10 +74,7 @@ impl<T> Outbox<T> {
             let before = into.len();
             self.take_turn(into, &mut begins);
             empty_lanes = if into.len() == before { empty_lanes + 1 } else { 0 };
-            let must_finish_frame = !self.can_interleave && self.lanes[self.turn].rest.is_some();
-            if !must_finish_frame {
-                self.turn = (self.turn + 1) % LANES;
-            }
+            self.turn = (self.turn + 1) % LANES;
         }
     }
 
@@ -98,9 +93,7 @@ impl<T> Outbox<T> {
         }
         let Some((_, rest)) = &mut lane.rest else { return };
         let length = rest.remaining().min(PART_BYTES);
-        if self.can_interleave {
-            write_part_head(self.turn, length, into);
-        }
+        write_part_head(self.turn, length, into);
         into.put(rest.take(length));
         lane.rest.take_if(|(_, rest)| !rest.has_remaining());
     }
@@ -138,7 +131,7 @@ mod tests {
     use tokio_util::codec::Decoder;
 
     use super::*;
-    use crate::wire::{Codec, VERSION_TAGGED};
+    use crate::wire::Codec;
 
     fn reply(id: u64, length: usize) -> Frame {
         Frame::Reply { id, payload: (0..length).map(|at| (at as u64 + id) as u8).collect() }
@@ -161,39 +154,35 @@ mod tests {
     }
 
     #[test]
-    fn a_small_frame_overtakes_large_ones_except_one_that_an_earlier_version_is_reading() {
-        for (version, expected) in [(VERSION_INTERLEAVED, [5, 4, 1, 3]), (VERSION_TAGGED, [1, 5, 4, 3])] {
-            let mut outbox = Outbox::new(version);
-            (1..=3).for_each(|id| outbox.push(reply(id, 300_000), ()));
-            let mut sent = BytesMut::new();
-            outbox.fill(&mut sent, drop);
-            outbox.push(reply(4, 20_000), ());
-            outbox.push(reply(5, 10), ());
-            outbox.withdraw(2);
-            drain(&mut outbox, &mut sent);
-            assert_eq!(decode(sent).iter().map(Frame::id).collect::<Vec<_>>(), expected, "version {version}");
-        }
+    fn a_small_frame_overtakes_large_ones() {
+        let mut outbox = Outbox::new();
+        (1..=3).for_each(|id| outbox.push(reply(id, 300_000), ()));
+        let mut sent = BytesMut::new();
+        outbox.fill(&mut sent, drop);
+        outbox.push(reply(4, 20_000), ());
+        outbox.push(reply(5, 10), ());
+        outbox.withdraw(2);
+        drain(&mut outbox, &mut sent);
+        assert_eq!(decode(sent).iter().map(Frame::id).collect::<Vec<_>>(), [5, 4, 1, 3]);
     }
 
     #[test]
     fn a_withdrawn_frame_never_arrives_after_a_later_one() {
-        for (version, expected) in [(VERSION_INTERLEAVED, &[2, 3][..]), (VERSION_TAGGED, &[1, 2, 3])] {
-            let mut outbox = Outbox::new(version);
-            outbox.push(reply(1, 300_000), ());
-            let mut sent = BytesMut::new();
-            outbox.fill(&mut sent, drop);
-            outbox.withdraw(1);
-            outbox.push(reply(2, 10), ());
-            outbox.push(reply(3, 300_000), ());
-            drain(&mut outbox, &mut sent);
-            assert_eq!(decode(sent).iter().map(Frame::id).collect::<Vec<_>>(), expected, "version {version}");
-        }
+        let mut outbox = Outbox::new();
+        outbox.push(reply(1, 300_000), ());
+        let mut sent = BytesMut::new();
+        outbox.fill(&mut sent, drop);
+        outbox.withdraw(1);
+        outbox.push(reply(2, 10), ());
+        outbox.push(reply(3, 300_000), ());
+        drain(&mut outbox, &mut sent);
+        assert_eq!(decode(sent).iter().map(Frame::id).collect::<Vec<_>>(), [2, 3]);
     }
 
     #[test]
     fn a_frame_that_is_pushed_behind_another_arrives_after_it() {
         for (length, has_begun) in [(10, false), (300_000, false), (300_000, true)] {
-            let mut outbox = Outbox::new(VERSION_INTERLEAVED);
+            let mut outbox = Outbox::new();
             outbox.push(reply(1, length), ());
             let mut sent = BytesMut::new();
             if has_begun {
@@ -207,26 +196,14 @@ mod tests {
         }
     }
 
-    #[test]
-    fn an_earlier_version_gets_no_parts() {
-        let mut outbox = Outbox::new(VERSION_TAGGED);
-        outbox.push(reply(1, 300_000), ());
-        let mut sent = BytesMut::new();
-        drain(&mut outbox, &mut sent);
-        let mut whole = BytesMut::new();
-        reply(1, 300_000).write(&mut whole);
-        assert!(sent == whole, "not one plain frame");
-    }
-
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(32))]
         #[test]
         fn frames_of_any_sizes_arrive_whole(
             lengths in proptest::collection::vec(prop_oneof![0..5_000_usize, 16_360..16_400_usize, 0..100_000_usize], 0..12),
-            version in VERSION_TAGGED..=VERSION_INTERLEAVED,
         ) {
             let frames: Vec<_> = (0..).zip(lengths).map(|(id, length)| reply(id, length)).collect();
-            let mut outbox = Outbox::new(version);
+            let mut outbox = Outbox::new();
             frames.iter().for_each(|frame| outbox.push(frame.clone(), ()));
             let mut sent = BytesMut::new();
             drain(&mut outbox, &mut sent);

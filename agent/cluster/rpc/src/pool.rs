@@ -221,8 +221,8 @@ impl Pool {
         self.call_over((address, Priority::Bulk, 1 + long.connection), service, payload, within).await
     }
 
-    /// Like [`Pool::call`], for a response that may be large. Such calls have a separate connection, because a server
-    /// before 0.7.0 sends a response as a single frame, which delays all other responses on its connection.
+    /// Like [`Pool::call`], for a response that may be large. Such calls have a separate connection, so that small
+    /// responses do not queue behind theirs in the buffers of TCP.
     pub async fn call_large(
         &self,
         address: SocketAddr,

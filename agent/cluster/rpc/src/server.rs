@@ -29,10 +29,10 @@ use tokio_util::codec::FramedRead;
 use super::connection::{Calls, set_socket_options};
 use super::outbox::{Outbox, write_frames};
 use super::stream::{self, Halves, ReadHalf, Stream};
-use super::wire::{self, Codec, Frame, PROTOCOL, WireError};
+use super::wire::{self, Codec, Frame, PROTOCOL, REPLY_BYTES_MAX, WelcomeError, WireError};
 use super::{
     Call, ConsulConnection, ConsulHandler, ConsulProtocol, FRAME_BYTES_MAX, Handler, HandlerResult, Handlers, Limits,
-    Priority, Refusal, RefusalCode, Service, legacy,
+    Priority, Refusal, RefusalCode, Service,
 };
 
 /// The most connections in the handshake. Further ones wait for as long as a handshake may take, since all clients may
@@ -153,7 +153,6 @@ enum Opened {
 
 pub(super) struct AgentConnection {
     pub(super) halves: Halves,
-    pub(super) version: u8,
     pub(super) priority: Priority,
     /// Whether the peer may send the messages that only servers send.
     pub(super) is_server: bool,
@@ -190,9 +189,9 @@ async fn open(mut stream: TcpStream, peer: SocketAddr, server: &Server) -> Optio
         }
         return Some(Opened::Consul(ConsulConnection { protocol, stream: stream.into_whole(), peer }));
     }
-    let (version, priority) = negotiate(byte, stream.bytes(), peer, must_use_tls).await?;
+    let priority = negotiate(byte, stream.bytes(), peer, must_use_tls).await?;
     let is_server = certificates.may_be_server(stream.peer_certificates());
-    Some(Opened::Agent(AgentConnection { halves: stream.into_split(), version, priority, is_server }))
+    Some(Opened::Agent(AgentConnection { halves: stream.into_split(), priority, is_server }))
 }
 
 fn refuse_plain(peer: SocketAddr) {
@@ -205,12 +204,7 @@ fn refuse_plain(peer: SocketAddr) {
 
 /// Negotiates the protocol version after the first byte. None when the peer speaks another protocol or no common
 /// version, or must use TLS.
-async fn negotiate(
-    byte: u8,
-    stream: &mut dyn stream::Bytes,
-    peer: SocketAddr,
-    must_use_tls: bool,
-) -> Option<(u8, Priority)> {
+async fn negotiate(byte: u8, stream: &mut dyn stream::Bytes, peer: SocketAddr, must_use_tls: bool) -> Option<Priority> {
     if byte != PROTOCOL {
         metrics::counter!("quorate.rpc.unknown_protocol").increment(1);
         tracing::error!(target: "agent.server.rpc", byte, %peer, "unrecognized RPC byte");
@@ -230,11 +224,8 @@ async fn negotiate(
     stream.flush().await.ok()?;
     if common.is_none() {
         metrics::counter!("quorate.rpc.unknown_version").increment(1);
-        tracing::warn!(
-            target: "agent.server.rpc",
-            { %peer, lowest = hello[0], highest = hello[1] },
-            "an agent requested a version of the RPC protocol that this one does not support"
-        );
+        let error = WelcomeError::of_versions(hello[0], hello[1]);
+        tracing::warn!(target: "agent.server.rpc", %peer, %error, "connection closed: no common version of the RPC protocol");
     }
     let (_, priority) = common?;
     if priority == Priority::Urgent {
@@ -242,13 +233,12 @@ async fn negotiate(
         // which carry Raft's votes and heartbeats.
         metrics::counter!("consul.rpc.raft_handoff").increment(1);
     }
-    Some((version, priority))
+    Some(priority)
 }
 
 /// One connection and its requests in progress.
 struct ServerConnection {
     peer: SocketAddr,
-    version: u8,
     priority: Priority,
     is_encrypted: bool,
     /// Whether the peer may send the messages that only servers send.
@@ -275,14 +265,13 @@ struct Permits {
 }
 
 pub(super) async fn serve_connection(opened: AgentConnection, peer: SocketAddr, server: &Server) {
-    let AgentConnection { halves: Halves { read, write, is_encrypted }, version, priority, is_server } = opened;
+    let AgentConnection { halves: Halves { read, write, is_encrypted }, priority, is_server } = opened;
     let connection = Arc::new(ServerConnection {
         peer,
-        version,
         priority,
         is_encrypted,
         is_server,
-        responses: Mutex::new(Outbox::new(version)),
+        responses: Mutex::new(Outbox::new()),
         has_responses: Notify::new(),
         memory: Arc::new(Semaphore::new(REQUEST_KIB_MAX)),
         requests: Mutex::default(),
@@ -409,8 +398,7 @@ fn start_request(
     }
     let may_be_server = connection.is_server;
     let call = Call { service, priority, peer, may_be_server, deadline: clock::now() + time_left, payload };
-    let is_legacy = connection.version < wire::VERSION_TAGGED;
-    let response = if is_legacy { legacy::answer(handler, call).boxed() } else { handler(call) };
+    let response = handler(call);
     let permits = Permits { _memory: memory, _of_address: Some(permit) };
     let request = run_request(Arc::clone(connection), id, caller.scope(response), cancelled, time_left, permits);
     server.tasks.spawn("rpc request", request);
@@ -432,14 +420,12 @@ async fn run_request(
         response = timeout(time_left, response) => Some(response),
     };
     connection.lock().remove(&id);
-    let bytes_max = wire::reply_bytes_max(connection.version);
     let frame = match response {
         None => return,
-        Some(Err(_)) if connection.version < wire::VERSION_INTERLEAVED => return,
         Some(Err(_)) => Frame::Expired { id },
-        Some(Ok(Ok(payload))) if payload.len() <= bytes_max => Frame::Reply { id, payload },
+        Some(Ok(Ok(payload))) if payload.len() <= REPLY_BYTES_MAX => Frame::Reply { id, payload },
         Some(Ok(Ok(payload))) => {
-            let text = format!("{} bytes, a frame has at most {bytes_max}", payload.len());
+            let text = format!("{} bytes, a frame has at most {REPLY_BYTES_MAX}", payload.len());
             Frame::Refusal { id, refusal: Refusal::new(RefusalCode::TooLarge, text) }
         }
         Some(Ok(Err(refusal))) => Frame::Refusal { id, refusal },

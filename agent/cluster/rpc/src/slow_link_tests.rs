@@ -4,17 +4,16 @@ use agent_runtime::clock;
 use agent_runtime::tasks::Tasks;
 use bytes::BytesMut;
 use futures_util::future::join_all;
-use futures_util::{FutureExt, SinkExt, StreamExt};
+use futures_util::{FutureExt, StreamExt};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, duplex, split};
 use tokio::time::{Instant, sleep};
-use tokio_util::codec::Framed;
 use tokio_util::sync::CancellationToken;
 use tokio_yamux::{Config, Session};
 
 use super::msgpack::{StructWriter, decode, encode};
 use super::server::{AgentConnection, Server, serve_connection};
 use super::stream::Halves;
-use super::wire::{Codec, Frame, VERSION_INTERLEAVED, VERSION_TAGGED};
+use super::wire::VERSION_LOWEST;
 use super::*;
 
 const BYTES_PER_SECOND: u32 = 125_000;
@@ -64,29 +63,12 @@ fn halves(stream: DuplexStream) -> Halves {
     Halves { read: Box::new(read), write: Box::new(write), is_encrypted: false }
 }
 
-async fn serve_current(stream: DuplexStream, tasks: Tasks) {
+async fn serve_agent(stream: DuplexStream, tasks: Tasks) {
     let handler: Handler = Arc::new(|call| async move { Ok(reply_to(&call.payload).await.into()) }.boxed());
     let limits = Limits { handshake: LIMIT, connections_per_address_max: 0 };
     let server = Server::new(vec![(Service::Backend, handler)], None, limits, Default::default(), &tasks);
-    let opened = AgentConnection {
-        halves: halves(stream),
-        version: VERSION_INTERLEAVED,
-        priority: Priority::Bulk,
-        is_server: false,
-    };
+    let opened = AgentConnection { halves: halves(stream), priority: Priority::Bulk, is_server: false };
     serve_connection(opened, ADDRESS, &server).await;
-}
-
-/// Serves like version 2: whole replies in their order, and none for a request that expires.
-async fn serve_earlier(stream: DuplexStream) {
-    let (mut replies, mut requests) = Framed::new(stream, Codec::server()).split();
-    while let Some(Ok(frame)) = requests.next().await {
-        if let Frame::Request { id, payload, .. } = frame
-            && let Some(reply) = reply_to(&payload).now_or_never()
-        {
-            replies.send(Frame::Reply { id, payload: reply.into() }).await.expect("sent");
-        }
-    }
 }
 
 async fn serve_yamux(stream: DuplexStream, tasks: Tasks) {
@@ -108,8 +90,7 @@ async fn serve_yamux(stream: DuplexStream, tasks: Tasks) {
 
 #[derive(Clone, Copy, Debug)]
 enum Peer {
-    Current,
-    Earlier,
+    Agent,
     Yamux,
 }
 
@@ -129,12 +110,12 @@ impl Fixture {
         let tasks = Tasks::new();
         let cut = CancellationToken::new();
         let (near, far) = link(&tasks, cut.clone());
-        let agent = |near, version| Connection::start(ADDRESS, (halves(near), None), version, Priority::Bulk, &tasks);
         let (client, server) = match peer {
-            Peer::Current => {
-                (Client::Agent(agent(near, VERSION_INTERLEAVED)), serve_current(far, tasks.clone()).boxed())
+            Peer::Agent => {
+                let connection =
+                    Connection::start(ADDRESS, (halves(near), None), VERSION_LOWEST, Priority::Bulk, &tasks);
+                (Client::Agent(connection), serve_agent(far, tasks.clone()).boxed())
             }
-            Peer::Earlier => (Client::Agent(agent(near, VERSION_TAGGED)), serve_earlier(far).boxed()),
             Peer::Yamux => {
                 let connection = consul_calls::Connection::start(Box::new(near), None, false, &tasks);
                 (Client::Yamux(connection), serve_yamux(far, tasks.clone()).boxed())
@@ -175,7 +156,7 @@ impl Fixture {
 
 #[tokio::test(start_paused = true)]
 async fn calls_outlast_their_time_limit_while_bytes_move() {
-    for peer in [Peer::Current, Peer::Earlier, Peer::Yamux] {
+    for peer in [Peer::Agent, Peer::Yamux] {
         for (count, padding, reply) in [(100, 0, 300_000), (40, 500_000, 0), (1_000, 0, 5_000), (1, 5_000_000, 0)] {
             let start = Instant::now();
             let outcome = Fixture::new(peer).calls(count, padding, reply).await;
@@ -187,7 +168,7 @@ async fn calls_outlast_their_time_limit_while_bytes_move() {
 
 #[tokio::test(start_paused = true)]
 async fn a_small_call_does_not_wait_for_a_thousand_large_ones() {
-    for peer in [Peer::Current, Peer::Yamux] {
+    for peer in [Peer::Agent, Peer::Yamux] {
         for (padding, reply) in [(0, 300_000), (100_000, 0)] {
             let fixture = Fixture::new(peer);
             let small = async {
@@ -204,7 +185,7 @@ async fn a_small_call_does_not_wait_for_a_thousand_large_ones() {
 
 #[tokio::test(start_paused = true)]
 async fn calls_end_within_their_limit_after_the_peer_falls_silent() {
-    for peer in [Peer::Current, Peer::Earlier, Peer::Yamux] {
+    for peer in [Peer::Agent, Peer::Yamux] {
         for silent_after in [Duration::ZERO, 3 * LIMIT] {
             let fixture = Fixture::new(peer);
             let cut = async {
@@ -226,7 +207,7 @@ async fn calls_end_within_their_limit_after_the_peer_falls_silent() {
 
 #[tokio::test(start_paused = true)]
 async fn a_hanging_handler_times_out_while_other_calls_are_answered() {
-    for (peer, limit) in [(Peer::Current, LIMIT), (Peer::Earlier, 2 * LIMIT), (Peer::Yamux, 5 * LIMIT / 2)] {
+    for (peer, limit) in [(Peer::Agent, LIMIT), (Peer::Yamux, 5 * LIMIT / 2)] {
         let fixture = Fixture::new(peer);
         let others = async {
             while fixture.call(0, Some(0)).await.is_ok() {
@@ -255,16 +236,8 @@ async fn a_hanging_handler_times_out_while_large_answers_to_later_calls_fill_the
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_hanging_handler_of_an_earlier_version_times_out_while_further_requests_are_read() {
-    let fixture = Fixture::new(Peer::Earlier);
-    let others = join_all((0..20).map(|_| fixture.call(500_000, None)));
-    let (outcome, _) = tokio::join!(tokio::time::timeout(2 * LIMIT, fixture.call(0, None)), others);
-    assert!(matches!(outcome, Ok(Err(Error::TimedOut(_)))), "{outcome:?}");
-}
-
-#[tokio::test(start_paused = true)]
 async fn the_rest_of_a_request_that_was_given_up_is_not_sent() {
-    let fixture = Fixture::new(Peer::Current);
+    let fixture = Fixture::new(Peer::Agent);
     assert!(tokio::time::timeout(LIMIT, fixture.call(4_000_000, Some(0))).await.is_err());
     // This request is in the same lane.
     assert!(matches!(tokio::time::timeout(2 * LIMIT, fixture.call(1_100_000, Some(0))).await, Ok(Ok(()))));
@@ -272,7 +245,7 @@ async fn the_rest_of_a_request_that_was_given_up_is_not_sent() {
 
 #[tokio::test(start_paused = true)]
 async fn replies_that_were_given_up_do_not_take_the_link() {
-    let fixture = Fixture::new(Peer::Current);
+    let fixture = Fixture::new(Peer::Agent);
     assert!(tokio::time::timeout(LIMIT, fixture.calls(100, 0, 300_000)).await.is_err());
     assert!(matches!(tokio::time::timeout(LIMIT, fixture.call(0, Some(300_000))).await, Ok(Ok(()))));
 }

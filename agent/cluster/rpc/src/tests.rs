@@ -8,11 +8,9 @@ use agent_tls::Certificates;
 use agent_tls::settings::TlsInterface;
 use agent_tls::testing::{Files, open};
 use bytes::{BufMut, BytesMut};
-use futures_util::{SinkExt, StreamExt};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
-use tokio_util::codec::Framed;
 
 use super::*;
 
@@ -219,7 +217,7 @@ async fn calls_of_one_priority_share_a_connection() {
     // The pool should use only two of the eight connections allowed for an address, so six more must fit.
     for _ in 0..6 {
         let mut stream = TcpStream::connect(fixture.address).await.expect("a connection");
-        stream.write_all(&[0x40, 1, 1, 1]).await.expect("written");
+        stream.write_all(&[0x40, 3, 4, 1]).await.expect("written");
         let mut welcome = [0; 4];
         stream.read_exact(&mut welcome).await.expect("a welcome");
     }
@@ -241,15 +239,15 @@ async fn invalid_connections_are_closed_and_others_still_served() {
     for unknown_protocol in [&b"\x00"[..], b"\xff", b"GET / HTTP/1.1\r\n\r\n"] {
         assert_eq!(send_raw(fixture.address, unknown_protocol).await, b"", "{unknown_protocol:?}");
     }
-    // An unsupported version, an unknown priority.
-    for hello in [[0x40, 9, 12, 0], [0x40, 1, 1, 7]] {
-        assert_eq!(send_raw(fixture.address, &hello).await, [0x40, 0, 1, 4]);
+    // A later version, that of 0.6.0, an unknown priority.
+    for hello in [[0x40, 9, 12, 0], [0x40, 1, 2, 0], [0x40, 3, 4, 7]] {
+        assert_eq!(send_raw(fixture.address, &hello).await, [0x40, 0, 3, 4]);
     }
-    let mut reply = BytesMut::from(&b"\x40\x01\x01\x01"[..]);
+    let mut reply = BytesMut::from(&b"\x40\x01\x03\x01"[..]);
     reply.put_slice(b"\0\0\0\x09\x01\0\0\0\0\0\0\0\x01");
-    for garbage in [&reply[..], b"\x40\x01\x01\x01\xff\xff\xff\xff", b"\x40\x01\x01\x01\0\0\0\x09\x09\0\0\0\0\0\0\0\0"]
+    for garbage in [&reply[..], b"\x40\x01\x03\x01\xff\xff\xff\xff", b"\x40\x01\x03\x01\0\0\0\x09\x09\0\0\0\0\0\0\0\0"]
     {
-        assert_eq!(send_raw(fixture.address, garbage).await, [0x40, 1, 1, 4], "{garbage:?}");
+        assert_eq!(send_raw(fixture.address, garbage).await, [0x40, 3, 3, 4], "{garbage:?}");
     }
     assert!(fixture.ask(Service::Raft, b"still", LONG).await.is_ok());
 }
@@ -273,10 +271,10 @@ async fn clients_that_connect_together_all_get_a_handshake() {
         streams.push(socket.connect(fixture.address).await.expect("a connection"));
     }
     for stream in &mut streams {
-        stream.try_write(b"\x40\x01\x01\x01").expect("written");
+        stream.try_write(b"\x40\x01\x03\x01").expect("written");
     }
     for stream in &mut streams {
-        assert_eq!(stream.read_u32().await.expect("an answer").to_be_bytes(), [0x40, 1, 1, 4]);
+        assert_eq!(stream.read_u32().await.expect("an answer").to_be_bytes(), [0x40, 3, 3, 4]);
     }
 }
 
@@ -284,7 +282,7 @@ async fn clients_that_connect_together_all_get_a_handshake() {
 async fn connections_per_address_are_limited() {
     let fixture = Fixture::with(Limits { connections_per_address_max: 1, ..LIMITS }).await;
     let connection = fixture.pool.open(fixture.address, Priority::Bulk).await.expect("a connection");
-    assert_eq!(send_raw(fixture.address, b"\x40\x01\x01\x01").await, b"");
+    assert_eq!(send_raw(fixture.address, b"\x40\x01\x03\x01").await, b"");
     assert!(matches!(fixture.pool.open(fixture.address, Priority::Urgent).await, Err(DialError::Closed)));
     assert!(!connection.is_closed());
 }
@@ -293,7 +291,7 @@ async fn connections_per_address_are_limited() {
 async fn requests_over_the_limit_of_a_connection_are_refused() {
     let fixture = Fixture::new().await;
     let mut stream = TcpStream::connect(fixture.address).await.expect("a connection");
-    let mut bytes = BytesMut::from(&b"\x40\x01\x02\x01"[..]);
+    let mut bytes = BytesMut::from(&b"\x40\x01\x03\x01"[..]);
     let many = u64::try_from(RPC_CALLS.max()).expect("a number") + 1;
     for id in 0..many {
         bytes.put_slice(b"\0\0\0\x0e\0");
@@ -386,44 +384,18 @@ async fn a_server_can_demand_tls_and_a_certificate() {
     tokio::time::timeout(LONG, connection.closed()).await.expect("closed");
 }
 
-/// The Raft service echoes its payload, and a request does not decode as a response. So the refusal shows that both
-/// directions were translated.
 #[tokio::test]
-async fn payloads_are_translated_for_a_caller_of_version_1() {
-    let fixture = Fixture::new().await;
-    let has_space = [&[1][..], &[9; 16], &[7]].concat();
-    for (payload, code) in [(&has_space[..], RefusalCode::Failed), (b"\x01", RefusalCode::Malformed)] {
-        let mut stream = TcpStream::connect(fixture.address).await.expect("a connection");
-        stream.write_all(&[0x40, 1, 1, 1]).await.expect("written");
-        let mut welcome = [0; 4];
-        stream.read_exact(&mut welcome).await.expect("a welcome");
-        assert_eq!(welcome, [0x40, 1, 1, 4]);
-        let mut frames = Framed::new(stream, wire::Codec::client());
-        let request = wire::Frame::Request { id: 1, service: 1, left_ms: 30_000, payload: payload.to_vec().into() };
-        frames.send(request).await.expect("sent");
-        let answer = frames.next().await.expect("a frame").expect("valid");
-        assert!(matches!(&answer, wire::Frame::Refusal { refusal, .. } if refusal.code == code), "{answer:?}");
-    }
-}
-
-#[tokio::test]
-async fn payloads_are_translated_for_a_server_of_version_1() {
+async fn a_server_before_the_last_release_is_refused_with_the_way_to_upgrade() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("an address");
     let tasks = Tasks::new();
     let serve = async {
         let (mut stream, _) = listener.accept().await.expect("a connection");
         stream.read_exact(&mut [0; 4]).await.expect("a hello");
-        stream.write_all(&[0x40, 1, 1, 1]).await.expect("written");
-        let mut frames = Framed::new(stream, wire::Codec::server());
-        let Some(Ok(wire::Frame::Request { id, payload, .. })) = frames.next().await else { panic!("no request") };
-        frames.send(wire::Frame::Reply { id, payload: b"\x01\x04\x01n"[..].into() }).await.expect("sent");
-        (payload, frames)
+        stream.write_all(&[0x40, 0, 1, 2]).await.expect("written");
     };
     let pool = Pool::new(None, &tasks);
-    let request = payload::encode(&serde_json::json!({"from_server": false, "request": "Health"}));
-    let ((sent, _open), answer) =
-        tokio::join!(serve, pool.call(address, Priority::Bulk, Service::Backend, request, LONG));
-    assert_eq!(sent[..], *b"\x01\x00\x05");
-    assert_eq!(answer.expect("an answer"), payload::encode(&serde_json::json!({"Operated": "n"})));
+    let ((), answer) = tokio::join!(serve, pool.call(address, Priority::Bulk, Service::Backend, Bytes::new(), LONG));
+    let error = answer.expect_err("refused").to_string();
+    assert!(error.contains("upgrade all agents to 0.7.0 first, or stop all agents"), "{error}");
 }

@@ -14,21 +14,15 @@ use super::{Priority, Refusal, RefusalCode};
 
 /// The first byte of a connection.
 pub(super) const PROTOCOL: u8 = 0x40;
-pub(super) const VERSION_LOWEST: u8 = 1;
-/// The first version whose payloads are tagged.
-pub(super) const VERSION_TAGGED: u8 = 2;
-/// The first version with parts, and with a notice for a request that expires.
-pub(super) const VERSION_INTERLEAVED: u8 = 3;
+/// The version of release 0.7.0.
+pub(super) const VERSION_LOWEST: u8 = 3;
 /// The first version with a notice for a write whose caller is gone.
 pub(super) const VERSION_ABANDON: u8 = 4;
 pub(super) const VERSION_HIGHEST: u8 = 4;
 pub(super) const HELLO_BYTES: usize = 4;
 
-/// The largest payload of a request, and of a reply in version 1. Holds the largest command of the Raft log.
+/// The largest payload of a request. Holds the largest command of the Raft log.
 pub const FRAME_BYTES_MAX: usize = 64 << 20;
-/// The size limit of a reply in version 2. Records with field names take about twice the bytes of positional ones, and
-/// every list that fits into a reply of version 1 has to fit.
-const TAGGED_REPLY_BYTES_MAX: usize = 4 * FRAME_BYTES_MAX;
 /// The size limit of a reply, and so of a list of keys that is read through another agent.
 pub(super) const REPLY_BYTES_MAX: usize = 2 << 30;
 /// The header of a request: kind, ID, service and time left.
@@ -57,9 +51,9 @@ const REPLY: u8 = 1;
 const REFUSAL: u8 = 2;
 /// Empty: the caller has given up.
 const CANCEL: u8 = 3;
-/// The next bytes of a large frame, or none if the frame is given up. The ID is its lane. Since version 3.
+/// The next bytes of a large frame, or none if the frame is given up. The ID is its lane.
 const PART: u8 = 4;
-/// Empty: the time of the request has passed, and its handler was dropped. Since version 3.
+/// Empty: the time of the request has passed, and its handler was dropped.
 const EXPIRED: u8 = 5;
 /// `grace in ms u32`: the caller of a write is gone. Unlike a cancelled request, it is answered. Since version 4.
 const ABANDON: u8 = 6;
@@ -72,15 +66,6 @@ pub(super) enum Frame {
     Cancel { id: u64 },
     Expired { id: u64 },
     Abandon { id: u64, grace_ms: u32 },
-}
-
-/// The size limit of the replies that a peer with this version of the protocol reads.
-pub(super) fn reply_bytes_max(version: u8) -> usize {
-    match version {
-        ..VERSION_TAGGED => FRAME_BYTES_MAX,
-        VERSION_TAGGED => TAGGED_REPLY_BYTES_MAX,
-        _ => REPLY_BYTES_MAX,
-    }
 }
 
 /// The lane of a frame of this length.
@@ -293,16 +278,6 @@ fn write_head(length: usize, kind: u8, id: u64, into: &mut BytesMut) {
     into.put_u64(id);
 }
 
-#[cfg(test)]
-impl tokio_util::codec::Encoder<Frame> for Codec {
-    type Error = WireError;
-
-    fn encode(&mut self, frame: Frame, into: &mut BytesMut) -> Result<(), WireError> {
-        frame.write(into);
-        Ok(())
-    }
-}
-
 const CODES: [(u8, RefusalCode); 8] = [
     (1, RefusalCode::NoService),
     (2, RefusalCode::Busy),
@@ -341,7 +316,7 @@ pub(super) fn welcome(version: u8) -> [u8; HELLO_BYTES] {
     [PROTOCOL, version, VERSION_LOWEST, VERSION_HIGHEST]
 }
 
-/// The response to a hello without TLS, of a server that demands TLS. Agents without TLS read it as no common version.
+/// The response to a hello without TLS, of a server that demands TLS.
 pub(super) const TLS_DEMANDED: [u8; HELLO_BYTES] = [PROTOCOL, 0, 0, 0];
 
 /// Why the response to a hello leaves no protocol to speak.
@@ -350,10 +325,22 @@ pub enum WelcomeError {
     #[error("it answered with byte {0:#04x}, which is not the protocol of Quorate agents")]
     OtherProtocol(u8),
     #[error(
+        "it runs a release before 0.7.0: upgrade all agents to 0.7.0 first, or stop all agents and start them with \
+         this release"
+    )]
+    TooOld,
+    #[error(
         "it supports versions {lowest} to {highest} of the RPC protocol, this agent {VERSION_LOWEST} to \
          {VERSION_HIGHEST}: upgrade the older one"
     )]
     NoCommonVersion { lowest: u8, highest: u8 },
+}
+
+impl WelcomeError {
+    /// The error for a peer that supports only these versions.
+    pub(super) fn of_versions(lowest: u8, highest: u8) -> Self {
+        if highest < VERSION_LOWEST { Self::TooOld } else { Self::NoCommonVersion { lowest, highest } }
+    }
 }
 
 /// The negotiated version.
@@ -363,7 +350,7 @@ pub(super) fn read_welcome([protocol, version, lowest, highest]: [u8; HELLO_BYTE
     }
     match version {
         VERSION_LOWEST..=VERSION_HIGHEST => Ok(version),
-        _ => Err(WelcomeError::NoCommonVersion { lowest, highest }),
+        _ => Err(WelcomeError::of_versions(lowest, highest)),
     }
 }
 
@@ -428,16 +415,16 @@ mod tests {
 
     #[test]
     fn a_hello_negotiates_the_highest_common_version() {
-        assert_eq!(hello(Priority::Bulk), [0x40, 1, 4, 1]);
+        assert_eq!(hello(Priority::Bulk), [0x40, 3, 4, 1]);
         assert_eq!(read_hello([1, 9, 0]), Some((4, Priority::Urgent)));
-        assert_eq!(read_hello([1, 2, 0]), Some((2, Priority::Urgent)));
-        assert_eq!(read_hello([1, 1, 0]), Some((1, Priority::Urgent)));
+        assert_eq!(read_hello([1, 3, 0]), Some((3, Priority::Urgent)), "the hello of 0.7.0");
+        assert_eq!(read_hello([1, 2, 0]), None);
         assert_eq!(read_hello([5, 9, 0]), None);
-        assert_eq!(read_hello([1, 1, 9]), None);
-        assert_eq!(read_hello([9, 1, 0]), None);
-        assert_eq!(read_welcome(welcome(1)), Ok(1));
-        assert!(read_welcome([0x40, 0, 3, 4]).is_err_and(|error| error.to_string().contains("versions 3 to 4")));
-        assert!(read_welcome(TLS_DEMANDED).is_err(), "agents without TLS must not go on");
+        assert_eq!(read_hello([3, 4, 9]), None);
+        assert_eq!(read_hello([9, 3, 0]), None);
+        assert_eq!(read_welcome([0x40, 3, 1, 3]), Ok(3), "the welcome of 0.7.0");
+        assert_eq!(read_welcome([0x40, 0, 1, 2]), Err(WelcomeError::TooOld));
+        assert!(read_welcome([0x40, 0, 5, 6]).is_err_and(|error| error.to_string().contains("versions 5 to 6")));
         assert!(read_welcome(*b"HTTP").is_err_and(|error| error.to_string().contains("0x48")));
     }
 
