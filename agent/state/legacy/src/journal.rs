@@ -4,7 +4,7 @@
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::schema::packed::{PositionalService, TaggedService};
+use crate::schema::packed::ServiceFields;
 
 /// Translates the JSON of one line. Everything but the fields of services stays as it is.
 pub fn upgrade(text: &[u8]) -> serde_json::Result<Vec<u8>> {
@@ -16,7 +16,7 @@ pub fn upgrade(text: &[u8]) -> serde_json::Result<Vec<u8>> {
 }
 
 pub fn upgrade_service(service: &mut Value) -> serde_json::Result<()> {
-    let fields = serde_json::to_value(TaggedService::from(PositionalService::deserialize(&*service)?))?;
+    let fields = serde_json::to_value(ServiceFields::deserialize(&*service)?)?;
     if let (Value::Object(service), Value::Object(fields)) = (service, fields) {
         service.extend(fields);
     }

@@ -3,14 +3,10 @@
 //! Both are records, each after its length as `u32`; a snapshot has a header, and ends with the number of its records.
 //! The encodings differ in one record: the positional one has the lock of a key apart, after all keys and sessions.
 
-use std::collections::{BTreeSet, HashMap};
-use std::io::{self, Read, Write};
+use std::collections::HashMap;
 
-use uuid::Uuid;
-
-use crate::Error;
 use crate::schema::record::Record;
-use crate::translate::{read_positional, read_tagged, write_positional};
+use crate::{Error, read_positional};
 
 /// Begins a snapshot. The format of the state follows as `u16`, then the records.
 pub const MAGIC: [u8; 8] = *b"QRTSTATE";
@@ -39,7 +35,7 @@ pub fn upgrade(records: &[u8]) -> Result<Records<'_>, Error> {
         let bytes = bytes?;
         state += u32::from(bytes.starts_with(&[STAGED]));
         if bytes.starts_with(&[LOCK])
-            && let Record::Lock { key, session } = read_positional(bytes, usize::MAX)?
+            && let Record::Lock { key, session } = read_positional(bytes)?
         {
             locks.insert((state, key), session);
             lock_records += 1;
@@ -48,7 +44,7 @@ pub fn upgrade(records: &[u8]) -> Result<Records<'_>, Error> {
     let mut state = 0;
     let mut rest = split(records).filter(|bytes| !bytes.as_ref().is_ok_and(|bytes| bytes.starts_with(&[LOCK])));
     Ok(Box::new(std::iter::from_fn(move || {
-        let record = rest.next().map(|bytes| read_positional(bytes?, usize::MAX));
+        let record = rest.next().map(|bytes| read_positional(bytes?));
         if matches!(record, None | Some(Ok(Record::End { .. }))) && !std::mem::take(&mut locks).is_empty() {
             return Some(Err(Error::Damaged("a lock of an unknown key")));
         }
@@ -56,40 +52,12 @@ pub fn upgrade(records: &[u8]) -> Result<Records<'_>, Error> {
             match &mut record {
                 Record::Staged(_) => state += 1,
                 Record::End { records } => *records = records.wrapping_sub(lock_records),
-                Record::Kv(entry) if !locks.is_empty() => {
-                    let (key, session) = entry.lock();
-                    *session = locks.remove(&(state, key.to_owned()));
-                }
+                Record::Kv(entry) if !locks.is_empty() => entry.session = locks.remove(&(state, entry.key.clone())),
                 _ => {}
             }
             agent_codec::encode(&record)
         }))
     })))
-}
-
-/// Translates tagged records until `input` ends.
-pub fn downgrade(mut input: &mut dyn Read, mut out: &mut dyn Write) -> Result<(), Error> {
-    let mut locks = BTreeSet::new();
-    let mut lock_records = 0;
-    let mut bytes = Vec::new();
-    while read_exactly(&mut input, 4, &mut bytes)? {
-        let length = u32::from_le_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]);
-        read_exactly(&mut input, length, &mut bytes)?;
-        let mut record = read_tagged(&bytes, |_| false)?;
-        match &mut record {
-            Record::Kv(entry) => {
-                let (key, session) = entry.lock();
-                locks.extend(session.map(|session| (session, key.to_owned())));
-            }
-            Record::LockDelay { .. } | Record::PreparedQueryIndex(_) | Record::Staged(_) => {
-                lock_records += write_locks(&mut locks, &mut out)?;
-            }
-            Record::End { records } => *records += lock_records + write_locks(&mut locks, &mut out)?,
-            _ => {}
-        }
-        write_record(&record, &mut out)?;
-    }
-    write_locks(&mut locks, &mut out).map(drop)
 }
 
 fn split(mut rest: &[u8]) -> impl Iterator<Item = Result<&[u8], Error>> {
@@ -102,29 +70,4 @@ fn split(mut rest: &[u8]) -> impl Iterator<Item = Result<&[u8], Error>> {
         });
         Some(parts.ok_or(Error::Damaged("an incomplete record")))
     })
-}
-
-/// Reads `length` bytes into `bytes`. Returns false if nothing was read, as at the end of the input, and fails if the
-/// input ends midway. The buffer grows as bytes arrive, so that a damaged length allocates nothing.
-fn read_exactly(input: impl Read, length: u32, bytes: &mut Vec<u8>) -> io::Result<bool> {
-    bytes.clear();
-    match input.take(length.into()).read_to_end(bytes)? {
-        0 => Ok(false),
-        read if read == length as usize => Ok(true),
-        _ => Err(io::ErrorKind::UnexpectedEof.into()),
-    }
-}
-
-fn write_locks(locks: &mut BTreeSet<(Uuid, String)>, out: &mut impl Write) -> Result<u64, Error> {
-    let count = locks.len() as u64;
-    for (session, key) in std::mem::take(locks) {
-        write_record(&Record::Lock { key, session }, out)?;
-    }
-    Ok(count)
-}
-
-fn write_record(record: &Record, out: &mut impl Write) -> Result<(), Error> {
-    let bytes = write_positional(record, Vec::new())?;
-    out.write_all(&u32::try_from(bytes.len()).map_err(io::Error::other)?.to_le_bytes())?;
-    Ok(out.write_all(&bytes)?)
 }

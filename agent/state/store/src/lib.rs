@@ -108,8 +108,6 @@ pub enum LoadError {
     /// The snapshot has this format number, which only a later version can read.
     #[error("the state snapshot has format {0}, which this version does not read")]
     Format(u16),
-    #[error("the state has format {0}, which earlier versions do not read")]
-    TooNew(u16),
     #[error("the state snapshot is damaged: {0}")]
     Damaged(Damage),
     /// A record is damaged. `position` counts the records of a snapshot file from 0, and is `None` for a record of a
@@ -282,10 +280,5 @@ impl Store {
     /// [`Changes::everything`].
     pub fn load(mut input: impl Read) -> Result<Self, LoadError> {
         snapshot::load(&mut input)
-    }
-
-    /// Copies a snapshot in the encoding that servers of earlier versions read. Fails if they cannot hold the state.
-    pub fn downgrade(mut input: impl Read, mut out: impl Write) -> Result<(), LoadError> {
-        snapshot::downgrade(&mut input, &mut out)
     }
 }

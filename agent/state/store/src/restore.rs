@@ -4,7 +4,6 @@
 //! place of the current one, so a restore takes effect on all servers at one point of the log or not at all. A restore
 //! that is not finished ends with the next one, or some time after its last piece.
 
-use bytes::Bytes;
 use uuid::Uuid;
 
 use super::changes::Changes;
@@ -30,14 +29,6 @@ pub enum RestoreError {
     Unreadable(#[from] LoadError),
     #[error(transparent)]
     Inconsistent(#[from] Damage),
-}
-
-/// Translates a piece for servers of earlier versions. Its sender must do that: all servers get the
-/// same bytes, because the checksum of a restore is part of the state.
-pub fn downgrade_piece(mut records: &[u8]) -> Result<Bytes, agent_legacy::Error> {
-    let mut piece = Vec::new();
-    agent_legacy::state::downgrade(&mut records, &mut piece)?;
-    Ok(piece.into())
 }
 
 fn continue_checksum(checksum: u32, records: &[u8]) -> u32 {

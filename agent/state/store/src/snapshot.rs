@@ -289,21 +289,6 @@ fn read_header(mut input: impl Read) -> Result<(bool, u16), LoadError> {
     Ok((magic != MAGIC, format))
 }
 
-pub(super) fn downgrade(mut input: &mut dyn Read, mut out: &mut dyn Write) -> Result<(), LoadError> {
-    let (is_positional, format) = read_header(&mut input)?;
-    if u32::from(format) > agent_legacy::STATE_FORMAT {
-        return Err(LoadError::TooNew(format));
-    }
-    out.write_all(&agent_legacy::state::MAGIC)?;
-    out.write_all(&format.to_le_bytes())?;
-    if is_positional {
-        io::copy(&mut input, &mut out)?;
-    } else {
-        agent_legacy::state::downgrade(&mut input, &mut out)?;
-    }
-    Ok(out.flush()?)
-}
-
 pub(super) fn load(mut input: &mut dyn Read) -> Result<Store, LoadError> {
     let (is_positional, format) = read_header(&mut input)?;
     let mut buffer = Vec::new();

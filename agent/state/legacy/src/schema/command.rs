@@ -1,12 +1,12 @@
-//! The commands of the log, and their outcomes.
+//! The commands of the log.
 
 use bytes::Bytes;
 use uuid::Uuid;
 
-use super::packed::{CheckFields, KvResult, ServiceFields};
+use super::packed::{CheckFields, ServiceFields};
 use super::record::{
-    AclPolicy, AclPolicyFields, AclRole, AclRoleRow, AclToken, AclTokenRow, AutopilotFields, Check, Node, NodeFields,
-    NodeIdentity, PreparedQueryFields, Service, ServiceIdentity, SessionFields,
+    AclPolicy, AclPolicyFields, AclRole, AclToken, AutopilotFields, NodeFields, NodeIdentity, PreparedQueryFields,
+    ServiceIdentity, SessionFields,
 };
 
 frozen! {
@@ -73,8 +73,6 @@ frozen! {
         Service { node: String, id: String },
         Check { node: String, id: String },
     }
-    pub(crate) enum TxnResult { Kv(KvResult), Node(Node), Service(Service), Check(Check) }
-    pub(crate) struct TxnError { op: u32, what: String }
 
     pub(crate) enum AclCommand {
         CreateToken(AclTokenDraft),
@@ -106,22 +104,4 @@ frozen! {
         expires_at: Option<i64>,
     }
     pub(crate) struct AclRoleDraft { id: Uuid, name: String, grants: AclDraft }
-
-    pub(crate) enum Outcome {
-        Done,
-        Cas(bool),
-        Refused(String),
-        LockDelayed { until: i64 },
-        Txn(TxnOutcome),
-        Acl(Box<AclOutcome>),
-        Created(Uuid),
-    }
-    pub(crate) enum AclOutcome {
-        Token(AclTokenRow),
-        Policy(AclPolicy),
-        Role(AclRoleRow),
-        Bootstrapped { reset_index: u64 },
-    }
 }
-
-pub(crate) type TxnOutcome = Result<Vec<TxnResult>, Vec<TxnError>>;

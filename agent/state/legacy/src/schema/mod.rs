@@ -2,14 +2,13 @@
 //!
 //! The order of fields and variants is the positional format, their names are the tagged one.
 
-/// Derives both directions for each type.
+/// Derives for each type that it is read from the positional format, and written in the tagged one.
 macro_rules! frozen {
     ($($item:item)*) => {
         $(#[derive(serde::Serialize, serde::Deserialize)] $item)*
     };
 }
 
-pub(crate) mod backend;
 pub(crate) mod command;
 pub(crate) mod packed;
 pub(crate) mod raft;

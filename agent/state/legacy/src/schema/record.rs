@@ -72,9 +72,6 @@ frozen! {
         create_time: i64, expires_at: Option<i64>,
     }
     pub(crate) struct AclToken { fields: AclTokenFields, create_index: u64, modify_index: u64 }
-    struct AclLink { id: Uuid, name: String }
-    pub(crate) struct AclTokenRow { token: AclToken, policies: Vec<AclLink>, roles: Vec<AclLink> }
-    pub(crate) struct AclRoleRow { role: AclRole, policies: Vec<AclLink> }
 
     pub(crate) enum Record {
         Time(i64),
