@@ -88,10 +88,8 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
         }
     }
 
-    /// Passes a map to the visitor if one is there instead of a tuple. That is how `agent-legacy` tells this encoding
-    /// from the positional one.
     fn deserialize_tuple<V: Visitor<'de>>(self, _: usize, visitor: V) -> Result<V::Value> {
-        if self.is_at_map() { self.deserialize_map(visitor) } else { self.deserialize_seq(visitor) }
+        self.deserialize_seq(visitor)
     }
 
     fn deserialize_tuple_struct<V: Visitor<'de>>(self, _: &'static str, _: usize, visitor: V) -> Result<V::Value> {
@@ -111,7 +109,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
     }
 
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        self.skip_field()?;
+        self.raw()?;
         visitor.visit_unit()
     }
 }

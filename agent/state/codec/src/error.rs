@@ -19,18 +19,9 @@ pub(crate) enum Cause {
     Depth,
     #[error("a list or map has {0} entries too many")]
     Surplus(u32),
-    #[error("unknown field `{0}`")]
-    UnknownField(String),
     /// The `Deserialize` implementation of the target type has rejected the value, with this message.
     #[error("{0}")]
     Refused(String),
-}
-
-impl DecodeError {
-    /// The field that [`decode_known`](crate::decode_known) was not allowed to skip.
-    pub fn unknown_field(&self) -> Option<&str> {
-        if let Cause::UnknownField(name) = &*self.0 { Some(name) } else { None }
-    }
 }
 
 impl From<Cause> for DecodeError {

@@ -42,26 +42,17 @@ pub fn append(value: &(impl Serialize + ?Sized), bytes: &mut Vec<u8>) {
 
 /// Decodes the value at the beginning of `bytes`.
 pub fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, DecodeError> {
-    decode_known(bytes, any_field)
-}
-
-/// Like [`decode`], but fails at a field that `T` lacks, unless `may_skip` accepts its name.
-pub fn decode_known<'a, T: Deserialize<'a>>(bytes: &'a [u8], may_skip: fn(&str) -> bool) -> Result<T, DecodeError> {
-    T::deserialize(&mut Reader::new(bytes, may_skip))
+    T::deserialize(&mut Reader::new(bytes))
 }
 
 pub fn decode_seed<'a, S: DeserializeSeed<'a>>(seed: S, bytes: &'a [u8]) -> Result<S::Value, DecodeError> {
-    seed.deserialize(&mut Reader::new(bytes, any_field))
+    seed.deserialize(&mut Reader::new(bytes))
 }
 
 /// Fails for a value that is nested so deeply that it could not be decoded once it is wrapped in a message or record.
 pub fn check_depth(bytes: &[u8]) -> Result<(), DecodeError> {
     const ENVELOPE_LEVELS: u8 = 16;
-    Reader::new(bytes, any_field).check_depth(ENVELOPE_LEVELS)
-}
-
-fn any_field(_: &str) -> bool {
-    true
+    Reader::new(bytes).check_depth(ENVELOPE_LEVELS)
 }
 
 /// Whether a value is its type's default, for `skip_serializing_if`. A record whose new fields are unset then keeps the

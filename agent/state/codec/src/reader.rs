@@ -45,14 +45,11 @@ impl Token<'_> {
 pub(crate) struct Reader<'de> {
     rest: &'de [u8],
     depth: u8,
-    /// The name of the field that was read last.
-    name: &'de str,
-    may_skip: fn(&str) -> bool,
 }
 
 impl<'de> Reader<'de> {
-    pub(crate) fn new(bytes: &'de [u8], may_skip: fn(&str) -> bool) -> Self {
-        Self { rest: bytes, depth: 0, name: "", may_skip }
+    pub(crate) fn new(bytes: &'de [u8]) -> Self {
+        Self { rest: bytes, depth: 0 }
     }
 
     /// Reads the next token. It is inlined, so that each caller keeps only the arms for its type, and no token is built
@@ -154,8 +151,7 @@ impl<'de> Reader<'de> {
 
     /// Reads the name of a field or variant. A name that is not UTF-8 becomes U+FFFD, which no type knows.
     pub(crate) fn name(&mut self) -> Result<&'de str> {
-        self.name = std::str::from_utf8(self.bytes()?).unwrap_or("\u{fffd}");
-        Ok(self.name)
+        Ok(std::str::from_utf8(self.bytes()?).unwrap_or("\u{fffd}"))
     }
 
     /// Enters a map, and returns the number of its entries.
@@ -181,14 +177,6 @@ impl<'de> Reader<'de> {
     pub(crate) fn leave(&mut self, unread: u32) -> Result<()> {
         self.depth -= 1;
         if unread == 0 { Ok(()) } else { Err(Cause::Surplus(unread).into()) }
-    }
-
-    /// Skips the value of a field that the type does not have.
-    pub(crate) fn skip_field(&mut self) -> Result<()> {
-        if !(self.may_skip)(self.name) {
-            return Err(Cause::UnknownField(self.name.to_owned()).into());
-        }
-        self.raw().map(drop)
     }
 
     /// The bytes of the next value.
