@@ -21,6 +21,6 @@ pub use self::http::{
     Answer, Stream, request as http_request, request_on as http_request_on, request_with as http_request_with,
 };
 pub use self::lan::{Host, Lan};
-pub use self::process::{Process, run_command};
+pub use self::process::{Process, run_command, run_command_with_input};
 pub use self::production::Production;
 pub use self::timers::SHORT_INTERVALS;

@@ -3,7 +3,7 @@
 use std::env;
 use std::ffi::OsString;
 use std::fs::File;
-use std::io::{Read, Seek};
+use std::io::{Read, Seek, Write};
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Output};
@@ -35,16 +35,33 @@ pub fn run_command<'a>(
     words: impl IntoIterator<Item = &'a str>,
     environment: &[(&str, &str)],
 ) -> Output {
+    run_command_with_input(directory, words, environment, b"")
+}
+
+/// Like [`run_command`], with these bytes as standard input.
+#[track_caller]
+pub fn run_command_with_input<'a>(
+    directory: &Path,
+    words: impl IntoIterator<Item = &'a str>,
+    environment: &[(&str, &str)],
+    input: &[u8],
+) -> Output {
+    let mut stdin = tempfile::tempfile().expect("a temporary file");
+    stdin.write_all(input).and_then(|()| stdin.rewind()).expect("the command's input");
     let words = &Vec::from_iter(words.into_iter().map(str::to_owned));
     if !is_simulated() {
-        return real_command(words, environment).current_dir(directory).output().expect("the command runs");
+        return real_command(words, environment)
+            .current_dir(directory)
+            .stdin(stdin)
+            .output()
+            .expect("the command runs");
     }
     let files = [(); 2].map(|()| tempfile::tempfile().expect("a temporary file"));
     let [output, error] = files.each_ref().map(|file| file.try_clone().ok());
     // All simulated processes have the same working directory.
     let previous = env::current_dir().expect("a working directory");
     env::set_current_dir(directory).expect("the command's directory");
-    let (process, _) = simulate(words, environment, Stdio { input: None, output, error });
+    let (process, _) = simulate(words, environment, Stdio { input: Some(stdin), output, error });
     let status = status(process.wait());
     env::set_current_dir(previous).expect("the test's directory");
     let [stdout, stderr] = files.map(|mut file| {
