@@ -7,7 +7,7 @@ use std::process::Command;
 use rustix::process::Signal;
 
 use crate::support::single_server::{client, server};
-use crate::support::{Agent, eventually, own_address, scratch};
+use crate::support::{Agent, eventually, own_address, scratch, simulate};
 
 /// Writes a configuration file and returns the flag for it.
 fn configured(dir: &Path, name: &str, text: &str) -> String {
@@ -59,6 +59,7 @@ fn commands_reach_an_agent_by_its_unix_socket() {
 
 #[test]
 fn members_of_other_networks_are_refused_and_logged() {
+    simulate!();
     let dir = scratch();
     let other = scratch();
     let at = own_address();
@@ -76,6 +77,7 @@ fn members_of_other_networks_are_refused_and_logged() {
 
 #[test]
 fn a_client_sends_no_more_requests_than_it_may() {
+    simulate!();
     let dir = scratch();
     let other = scratch();
     let server = Agent::server(dir.path());
@@ -102,6 +104,7 @@ fn the_rpc_rate_of_a_server_limits_its_own_port_and_not_its_clients() {
 
 #[test]
 fn a_server_refuses_requests_beyond_its_limits() {
+    simulate!();
     let dir = scratch();
     let other = scratch();
     let limits = r#"-hcl=limits { request_limits { mode = "enforcing" read_rate = 0.001 write_rate = 0.001 } }"#;
