@@ -280,6 +280,7 @@ fn a_client_of_a_genuine_server_takes_its_first_token() {
 #[test]
 #[cfg(feature = "post-quantum")]
 fn an_rsa_root_signs_for_a_client_with_a_wildcard() {
+    simulate!();
     let dir = scratch();
     let rsa = r#"connect { ca_config { private_key_type = "rsa" private_key_bits = 2048 } }"#;
     let (config, of_client) = configure(dir.path(), rsa);
