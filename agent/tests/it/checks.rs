@@ -177,6 +177,7 @@ async fn refuse_grpc_calls(listener: tokio::net::TcpListener) {
 
 #[test]
 fn the_output_of_a_grpc_check_is_decoded() {
+    simulate!();
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let listener = runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).unwrap();
     let target = format!("{}/web", listener.local_addr().unwrap());
