@@ -78,6 +78,7 @@ fn a_client_answers_for_nodes_and_prepared_queries_without_servers() {
 
 #[test]
 fn dns_reuses_the_result_of_a_prepared_query_for_cache_max_age() {
+    simulate!();
     let dirs = [scratch(), scratch()];
     let server = server(dirs[0].path(), &[]);
     let client = client(dirs[1].path(), &server, &[r#"-hcl=dns_config { use_cache = true cache_max_age = "1h" }"#]);
@@ -162,6 +163,7 @@ fn the_cache_outlasts_a_remote_datacenter_within_the_down_policy() {
 
 #[test]
 fn dual_stack_nodes_and_services_have_records_of_both_families() {
+    simulate!();
     let dir = scratch();
     let services = r#"-hcl=services = [
         { name = "plain" },
@@ -185,6 +187,7 @@ fn dual_stack_nodes_and_services_have_records_of_both_families() {
 
 #[test]
 fn checks_show_the_certificate_of_the_agent_if_that_is_enabled() {
+    simulate!();
     let dir = scratch();
     make_certificates(dir.path());
     let address = own_address();
