@@ -1,4 +1,4 @@
-//! DNS over real sockets, and compared with a real Consul with the same catalog if `QUORATE_REAL_CONSUL` is set.
+//! DNS over UDP and TCP, and compared with a real Consul with the same catalog if `QUORATE_REAL_CONSUL` is set.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -17,7 +17,10 @@ use agent_store::command::{CheckFields, CheckStatus, Command, NodeFields, Regist
 use agent_tls::Certificates;
 use hickory_proto::op::{Edns, Message, Query};
 use hickory_proto::rr::{Name, RecordType};
+use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
+
+use crate::support::simulate;
 
 const NODE: &str = "agent-one";
 const ADDRESS: &str = "127.9.8.53";
@@ -403,58 +406,64 @@ async fn names_are_answered_over_udp_and_tcp() {
     assert!(served.tasks.end(Duration::from_secs(5)).await, "the tasks did not end");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn ttls_limits_and_domains_are_the_configured_ones() {
-    let settings = agent_config::Dns {
-        domain: "quorate.".to_owned(),
-        alt_domain: Some("consul.".to_owned()),
-        node_ttl: Duration::from_secs(7),
-        service_ttl: [("many".to_owned(), Duration::from_secs(9))].into(),
-        enable_truncate: true,
-        udp_answer_limit: 2,
-        only_passing: true,
-        enable_additional_node_meta_txt: false,
-        ..agent_config::Dns::default()
-    };
-    let served = serve(settings).await;
-    let head = "NoError aa=true tc=false rd=true ra=false ad=false edns=Some(1232)";
-    check(served.addr, "web1.node.quorate A", &[head, "answer web1.node.quorate. 7 IN A 10.0.0.1"]);
-    check(
-        served.addr,
-        "dotted.service.consul SRV",
-        &[
-            head,
-            "answer dotted.service.consul. 0 IN SRV 1 1 88 dotted.name.node.dc1.consul.",
-            "additional dotted.name.node.dc1.consul. 0 IN A 10.1.0.5",
-        ],
-    );
-    let cut = Message::from_vec(&questions("many.service.quorate A noedns").remove(0).of(served.addr)).unwrap();
-    assert_eq!((cut.answers.len(), cut.metadata.truncation, cut.answers[0].ttl), (2, true, 9));
-    let none = Message::from_vec(&questions("warned.service.quorate A").remove(0).of(served.addr)).unwrap();
-    assert_eq!(none.answers.len(), 0);
-    assert!(served.tasks.end(Duration::from_secs(5)).await, "the tasks did not end");
+#[test]
+fn ttls_limits_and_domains_are_the_configured_ones() {
+    simulate!();
+    Runtime::new().expect("a runtime").block_on(async {
+        let settings = agent_config::Dns {
+            domain: "quorate.".to_owned(),
+            alt_domain: Some("consul.".to_owned()),
+            node_ttl: Duration::from_secs(7),
+            service_ttl: [("many".to_owned(), Duration::from_secs(9))].into(),
+            enable_truncate: true,
+            udp_answer_limit: 2,
+            only_passing: true,
+            enable_additional_node_meta_txt: false,
+            ..agent_config::Dns::default()
+        };
+        let served = serve(settings).await;
+        let head = "NoError aa=true tc=false rd=true ra=false ad=false edns=Some(1232)";
+        check(served.addr, "web1.node.quorate A", &[head, "answer web1.node.quorate. 7 IN A 10.0.0.1"]);
+        check(
+            served.addr,
+            "dotted.service.consul SRV",
+            &[
+                head,
+                "answer dotted.service.consul. 0 IN SRV 1 1 88 dotted.name.node.dc1.consul.",
+                "additional dotted.name.node.dc1.consul. 0 IN A 10.1.0.5",
+            ],
+        );
+        let cut = Message::from_vec(&questions("many.service.quorate A noedns").remove(0).of(served.addr)).unwrap();
+        assert_eq!((cut.answers.len(), cut.metadata.truncation, cut.answers[0].ttl), (2, true, 9));
+        let none = Message::from_vec(&questions("warned.service.quorate A").remove(0).of(served.addr)).unwrap();
+        assert_eq!(none.answers.len(), 0);
+        assert!(served.tasks.end(Duration::from_secs(5)).await, "the tasks did not end");
+    });
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_connection_takes_many_questions_and_survives_rubbish_elsewhere() {
-    let served = serve(agent_config::Dns::default()).await;
-    let asked = questions("web1.node.consul A").remove(0);
-    let mut cut = TcpStream::connect(served.addr).unwrap();
-    cut.write_all(&[0, 200, 1, 2, 3]).unwrap();
-    drop(cut);
-    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
-    for length in 0..40 {
-        socket.send_to(&vec![0xff; length], served.addr).unwrap();
-    }
-    let mut stream = TcpStream::connect(served.addr).unwrap();
-    stream.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
-    for _ in 0..20 {
-        assert_eq!(Message::from_vec(&over(&mut stream, &asked.bytes())).unwrap().answers.len(), 1);
-    }
-    assert_eq!(Message::from_vec(&asked.of(served.addr)).unwrap().answers.len(), 1);
-    let refused = served.handle.counters().refused();
-    assert!(refused > 0, "rubbish was not counted");
-    assert!(served.tasks.end(Duration::from_secs(5)).await, "the tasks did not end");
+#[test]
+fn a_connection_takes_many_questions_and_survives_rubbish_elsewhere() {
+    simulate!();
+    Runtime::new().expect("a runtime").block_on(async {
+        let served = serve(agent_config::Dns::default()).await;
+        let asked = questions("web1.node.consul A").remove(0);
+        let mut cut = TcpStream::connect(served.addr).unwrap();
+        cut.write_all(&[0, 200, 1, 2, 3]).unwrap();
+        drop(cut);
+        let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+        for length in 0..40 {
+            socket.send_to(&vec![0xff; length], served.addr).unwrap();
+        }
+        let mut stream = TcpStream::connect(served.addr).unwrap();
+        stream.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
+        for _ in 0..20 {
+            assert_eq!(Message::from_vec(&over(&mut stream, &asked.bytes())).unwrap().answers.len(), 1);
+        }
+        assert_eq!(Message::from_vec(&asked.of(served.addr)).unwrap().answers.len(), 1);
+        let refused = served.handle.counters().refused();
+        assert!(refused > 0, "rubbish was not counted");
+        assert!(served.tasks.end(Duration::from_secs(5)).await, "the tasks did not end");
+    });
 }
 
 #[tokio::test(flavor = "multi_thread")]
