@@ -65,32 +65,38 @@ fn connect(server: SocketAddr, protocol: &str) -> StreamOwned<ClientConnection, 
     stream
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn answers_over_tls_and_https_are_those_over_tcp() {
-    let certificates = certificates();
-    let served = serve(agent_config::Dns::default()).await;
-    let (over_tls, _) = served.encrypted(Encrypted::Tls, &certificates).await;
-    let (over_https, _) = served.encrypted(Encrypted::Https, &certificates).await;
-    let http = reqwest::Client::builder().tls_backend_preconfigured(client("h2")).no_proxy().build().unwrap();
-    let url = format!("https://{over_https}/dns-query");
-    let mut tcp = plain(served.addr);
-    let mut tls = connect(over_tls, "dot");
-    for asked in questions(QUESTIONS) {
-        let expected = lines(&over(&mut tcp, &asked.bytes()));
-        assert_eq!(lines(&over(&mut tls, &asked.bytes())), expected, "{asked:?} over TLS");
-        let request = http.post(&url).header("accept", "*/*").header("content-type", "application/dns-message");
-        let answer = request.body(asked.bytes()).send().await.unwrap();
-        assert_eq!((answer.status().as_u16(), &answer.headers()["cache-control"]), (200, &"no-store".parse().unwrap()));
-        assert_eq!(lines(&answer.bytes().await.unwrap()), expected, "{asked:?} over HTTPS");
-    }
-    // Also send a query as a GET parameter, with the example of RFC 8484: www.example.com A.
-    let get = async |path: &str| {
-        let request = http.get(format!("https://{over_https}{path}")).header("accept", "application/dns-message");
-        request.send().await.unwrap().status().as_u16()
-    };
-    assert_eq!(get("/dns-query?dns=AAABAAABAAAAAAAAA3d3dwdleGFtcGxlA2NvbQAAAQAB").await, 200);
-    assert_eq!((get("/dns-query").await, get("/dns-query?dns=AAAB").await, get("/v1/kv/x").await), (400, 400, 404));
-    assert!(served.tasks.end(LONGEST).await, "the tasks did not end");
+#[test]
+fn answers_over_tls_and_https_are_those_over_tcp() {
+    simulate!();
+    Runtime::new().expect("a runtime").block_on(async {
+        let certificates = certificates();
+        let served = serve(agent_config::Dns::default()).await;
+        let (over_tls, _) = served.encrypted(Encrypted::Tls, &certificates).await;
+        let (over_https, _) = served.encrypted(Encrypted::Https, &certificates).await;
+        let http = reqwest::Client::builder().tls_backend_preconfigured(client("h2")).no_proxy().build().unwrap();
+        let url = format!("https://{over_https}/dns-query");
+        let mut tcp = plain(served.addr);
+        let mut tls = connect(over_tls, "dot");
+        for asked in questions(QUESTIONS) {
+            let expected = lines(&over(&mut tcp, &asked.bytes()));
+            assert_eq!(lines(&over(&mut tls, &asked.bytes())), expected, "{asked:?} over TLS");
+            let request = http.post(&url).header("accept", "*/*").header("content-type", "application/dns-message");
+            let answer = request.body(asked.bytes()).send().await.unwrap();
+            assert_eq!(
+                (answer.status().as_u16(), &answer.headers()["cache-control"]),
+                (200, &"no-store".parse().unwrap())
+            );
+            assert_eq!(lines(&answer.bytes().await.unwrap()), expected, "{asked:?} over HTTPS");
+        }
+        // Also send a query as a GET parameter, with the example of RFC 8484: www.example.com A.
+        let get = async |path: &str| {
+            let request = http.get(format!("https://{over_https}{path}")).header("accept", "application/dns-message");
+            request.send().await.unwrap().status().as_u16()
+        };
+        assert_eq!(get("/dns-query?dns=AAABAAABAAAAAAAAA3d3dwdleGFtcGxlA2NvbQAAAQAB").await, 200);
+        assert_eq!((get("/dns-query").await, get("/dns-query?dns=AAAB").await, get("/v1/kv/x").await), (400, 400, 404));
+        assert!(served.tasks.end(LONGEST).await, "the tasks did not end");
+    });
 }
 
 /// Waits until the server closes the connection.
