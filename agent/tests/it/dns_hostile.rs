@@ -8,9 +8,10 @@ use std::time::Duration;
 use hickory_proto::op::Message;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
+use tokio::runtime::Runtime;
 
 use crate::dns::{Served, over, questions, serve};
-use crate::support::eventually;
+use crate::support::{eventually, simulate};
 
 const LONGEST: Duration = Duration::from_secs(30);
 const VALID: &str = "
@@ -170,50 +171,53 @@ fn read_until_closed(stream: &mut TcpStream, received: &mut Vec<u8>) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn lengths_that_lie_end_their_connection_and_no_other() {
-    let served = serve(agent_config::Dns::default()).await;
-    let question = questions("web1.node.consul A").remove(0).bytes();
-    let connect = || {
-        let stream = TcpStream::connect(served.addr).unwrap();
-        stream.set_read_timeout(Some(LONGEST)).unwrap();
-        stream
-    };
-    // This connection sends one byte and then stays silent.
-    let mut silent = connect();
-    silent.write_all(&[0]).unwrap();
-    let framed = [&u16::try_from(question.len()).unwrap().to_be_bytes()[..], &question].concat();
-    let cuts = 1..framed.len();
-    let count = cuts.len() as u64;
-    for end in cuts {
+#[test]
+fn lengths_that_lie_end_their_connection_and_no_other() {
+    simulate!();
+    Runtime::new().expect("a runtime").block_on(async {
+        let served = serve(agent_config::Dns::default()).await;
+        let question = questions("web1.node.consul A").remove(0).bytes();
+        let connect = || {
+            let stream = TcpStream::connect(served.addr).unwrap();
+            stream.set_read_timeout(Some(LONGEST)).unwrap();
+            stream
+        };
+        // This connection sends one byte and then stays silent.
+        let mut silent = connect();
+        silent.write_all(&[0]).unwrap();
+        let framed = [&u16::try_from(question.len()).unwrap().to_be_bytes()[..], &question].concat();
+        let cuts = 1..framed.len();
+        let count = cuts.len() as u64;
+        for end in cuts {
+            let mut stream = connect();
+            stream.write_all(&framed[..end]).unwrap();
+            stream.shutdown(Shutdown::Write).unwrap();
+            let mut rest = Vec::new();
+            read_until_closed(&mut stream, &mut rest);
+            assert!(rest.is_empty(), "an answer to a question cut at {end}");
+        }
+        eventually("connections cut", || served.handle.counters().tcp_incomplete(), |cut| *cut >= count);
+        // The packet is longer than its length prefix: the rest is taken for the next prefix.
         let mut stream = connect();
-        stream.write_all(&framed[..end]).unwrap();
+        let mut long = framed.clone();
+        long[1] -= 1;
+        stream.write_all(&long).unwrap();
         stream.shutdown(Shutdown::Write).unwrap();
-        let mut rest = Vec::new();
-        read_until_closed(&mut stream, &mut rest);
-        assert!(rest.is_empty(), "an answer to a question cut at {end}");
-    }
-    eventually("connections cut", || served.handle.counters().tcp_incomplete(), |cut| *cut >= count);
-    // The packet is longer than its length prefix: the rest is taken for the next prefix.
-    let mut stream = connect();
-    let mut long = framed.clone();
-    long[1] -= 1;
-    stream.write_all(&long).unwrap();
-    stream.shutdown(Shutdown::Write).unwrap();
-    let mut answer = Vec::new();
-    stream.read_to_end(&mut answer).unwrap();
-    assert_eq!(&answer[..2], [0, 12], "a header that refuses");
-    assert_eq!(answer[5] & 0x0f, 1, "not FORMERR");
-    // Send only a length prefix, with the largest length and with length 0.
-    for bytes in [[0xff, 0xff], [0, 0]] {
-        let mut stream = connect();
-        stream.write_all(&bytes).unwrap();
-        stream.shutdown(Shutdown::Write).unwrap();
-        read_until_closed(&mut stream, &mut Vec::new());
-    }
-    assert_eq!(Message::from_vec(&over(&mut connect(), &question)).unwrap().answers.len(), 1);
-    drop(silent);
-    assert!(served.tasks.end(LONGEST).await, "the tasks did not end");
+        let mut answer = Vec::new();
+        stream.read_to_end(&mut answer).unwrap();
+        assert_eq!(&answer[..2], [0, 12], "a header that refuses");
+        assert_eq!(answer[5] & 0x0f, 1, "not FORMERR");
+        // Send only a length prefix, with the largest length and with length 0.
+        for bytes in [[0xff, 0xff], [0, 0]] {
+            let mut stream = connect();
+            stream.write_all(&bytes).unwrap();
+            stream.shutdown(Shutdown::Write).unwrap();
+            read_until_closed(&mut stream, &mut Vec::new());
+        }
+        assert_eq!(Message::from_vec(&over(&mut connect(), &question)).unwrap().answers.len(), 1);
+        drop(silent);
+        assert!(served.tasks.end(LONGEST).await, "the tasks did not end");
+    });
 }
 
 #[tokio::test(flavor = "multi_thread")]
