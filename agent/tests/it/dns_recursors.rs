@@ -8,6 +8,7 @@ use std::time::Duration;
 use hickory_proto::op::{Message, ResponseCode};
 use hickory_proto::rr::rdata::{A, CNAME, PTR};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
+use tokio::runtime::Runtime;
 
 use crate::dns::{Reference, check, lines, questions, serve};
 use crate::support::{Agent, eventually, own_address, scratch, simulate};
@@ -114,58 +115,69 @@ const FAILED: &str = "ServFail aa=false tc=false rd=true ra=true ad=false edns=S
 const ADDRESS: &str = "answer www.example.com. 60 IN A 9.9.9.9";
 const OURS: &str = "NoError aa=true tc=false rd=true ra=true ad=false edns=Some(1232)";
 
-#[tokio::test(flavor = "multi_thread")]
-async fn other_names_are_asked_of_the_recursor_and_ours_are_not() {
-    let served = serve(settings(&[recursor(Manner::Answers)])).await;
-    let server = served.addr;
-    check(server, "www.example.com A", &[GIVEN, ADDRESS]);
-    check(server, "www.example.com A tcp", &[GIVEN, ADDRESS]);
-    check(server, "nx.example.com A", &["NXDomain aa=false tc=false rd=true ra=true ad=false edns=None"]);
-    check(server, "fails.example.com A", &[FAILED]);
-    let pointer = "answer 4.3.2.1.in-addr.arpa. 60 IN PTR end.example.com.";
-    check(server, "4.3.2.1.in-addr.arpa PTR", &[GIVEN, pointer]);
-    let recursed = served.handle.counters().recursed();
-    assert_eq!(recursed, 5);
-    check(
-        server,
-        "web1.node.consul TXT",
-        &[OURS, "answer web1.node.consul. 0 IN TXT k=v", "answer web1.node.consul. 0 IN TXT plain"],
-    );
-    check(server, "1.0.0.10.in-addr.arpa PTR", &[OURS, "answer 1.0.0.10.in-addr.arpa. 0 IN PTR web1.node.dc1.consul."]);
-    assert_eq!(served.handle.counters().recursed(), recursed, "names of ours were asked of a recursor");
-    assert!(served.tasks.end(Duration::from_secs(5)).await, "the tasks did not end");
+#[test]
+fn other_names_are_asked_of_the_recursor_and_ours_are_not() {
+    simulate!();
+    Runtime::new().expect("a runtime").block_on(async {
+        let served = serve(settings(&[recursor(Manner::Answers)])).await;
+        let server = served.addr;
+        check(server, "www.example.com A", &[GIVEN, ADDRESS]);
+        check(server, "www.example.com A tcp", &[GIVEN, ADDRESS]);
+        check(server, "nx.example.com A", &["NXDomain aa=false tc=false rd=true ra=true ad=false edns=None"]);
+        check(server, "fails.example.com A", &[FAILED]);
+        let pointer = "answer 4.3.2.1.in-addr.arpa. 60 IN PTR end.example.com.";
+        check(server, "4.3.2.1.in-addr.arpa PTR", &[GIVEN, pointer]);
+        let recursed = served.handle.counters().recursed();
+        assert_eq!(recursed, 5);
+        check(
+            server,
+            "web1.node.consul TXT",
+            &[OURS, "answer web1.node.consul. 0 IN TXT k=v", "answer web1.node.consul. 0 IN TXT plain"],
+        );
+        check(
+            server,
+            "1.0.0.10.in-addr.arpa PTR",
+            &[OURS, "answer 1.0.0.10.in-addr.arpa. 0 IN PTR web1.node.dc1.consul."],
+        );
+        assert_eq!(served.handle.counters().recursed(), recursed, "names of ours were asked of a recursor");
+        assert!(served.tasks.end(Duration::from_secs(5)).await, "the tasks did not end");
+    });
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn recursors_are_asked_in_turn_until_one_knows() {
-    let closed = SocketAddr::from(([127, 0, 0, 1], 1));
-    let useless = [
-        recursor(Manner::Fails(ResponseCode::ServFail)),
-        recursor(Manner::Fails(ResponseCode::Refused)),
-        closed,
-        recursor(Manner::Hangs),
-    ];
-    let impatient = |recursors: &[SocketAddr]| agent_config::Dns {
-        recursor_timeout: Duration::from_millis(50),
-        ..settings(recursors)
-    };
-    let served = serve(impatient(&useless)).await;
-    for how in ["", " tcp"] {
-        check(served.addr, &format!("www.example.com A{how}"), &[FAILED]);
-    }
-    assert_eq!(served.handle.counters().failed(), 2);
-    let all = [&useless[..3], &[recursor(Manner::Answers)]].concat();
-    served.handle.reload(&settings(&all), all.clone());
-    for how in ["", " tcp"] {
-        check(served.addr, &format!("www.example.com A{how}"), &[GIVEN, ADDRESS]);
-    }
-    served
-        .handle
-        .reload(&agent_config::Dns { node_ttl: Duration::from_secs(7), ..agent_config::Dns::default() }, Vec::new());
-    check(served.addr, "www.example.com A", &["Refused aa=false tc=false rd=true ra=false ad=false edns=None"]);
-    let ours = OURS.replace("ra=true", "ra=false");
-    check(served.addr, "six.node.consul AAAA", &[&ours, "answer six.node.consul. 7 IN AAAA fd00::6"]);
-    assert!(served.tasks.end(Duration::from_secs(5)).await, "the tasks did not end");
+#[test]
+fn recursors_are_asked_in_turn_until_one_knows() {
+    simulate!();
+    Runtime::new().expect("a runtime").block_on(async {
+        let closed = SocketAddr::from(([127, 0, 0, 1], 1));
+        let useless = [
+            recursor(Manner::Fails(ResponseCode::ServFail)),
+            recursor(Manner::Fails(ResponseCode::Refused)),
+            closed,
+            recursor(Manner::Hangs),
+        ];
+        let impatient = |recursors: &[SocketAddr]| agent_config::Dns {
+            recursor_timeout: Duration::from_millis(50),
+            ..settings(recursors)
+        };
+        let served = serve(impatient(&useless)).await;
+        for how in ["", " tcp"] {
+            check(served.addr, &format!("www.example.com A{how}"), &[FAILED]);
+        }
+        assert_eq!(served.handle.counters().failed(), 2);
+        let all = [&useless[..3], &[recursor(Manner::Answers)]].concat();
+        served.handle.reload(&settings(&all), all.clone());
+        for how in ["", " tcp"] {
+            check(served.addr, &format!("www.example.com A{how}"), &[GIVEN, ADDRESS]);
+        }
+        served.handle.reload(
+            &agent_config::Dns { node_ttl: Duration::from_secs(7), ..agent_config::Dns::default() },
+            Vec::new(),
+        );
+        check(served.addr, "www.example.com A", &["Refused aa=false tc=false rd=true ra=false ad=false edns=None"]);
+        let ours = OURS.replace("ra=true", "ra=false");
+        check(served.addr, "six.node.consul AAAA", &[&ours, "answer six.node.consul. 7 IN AAAA fd00::6"]);
+        assert!(served.tasks.end(Duration::from_secs(5)).await, "the tasks did not end");
+    });
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -176,76 +188,94 @@ async fn forged_answers_are_passed_over_and_counted() {
     assert!(served.tasks.end(Duration::from_secs(5)).await, "the tasks did not end");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn an_answer_too_large_for_the_client_is_cut_and_whole_over_tcp() {
-    let served = serve(settings(&[recursor(Manner::Answers)])).await;
-    let of = |text: &str| Message::from_vec(&questions(text).remove(0).of(served.addr)).unwrap();
-    for (question, answers, is_cut) in [
-        ("big.example.com A noedns", 0, true),
-        ("big.example.com A", 0, true),
-        ("big.example.com A 4096", 100, false),
-        ("big.example.com A tcp", 100, false),
-        ("cut.example.com A", 0, true),
-        ("cut.example.com A tcp", 1, false),
-    ] {
-        let message = of(question);
-        assert_eq!((message.answers.len(), message.metadata.truncation), (answers, is_cut), "{question}");
-    }
-    assert!(served.tasks.end(Duration::from_secs(5)).await, "the tasks did not end");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_recursor_that_is_ourselves_ends_in_a_failure() {
-    let first = serve(settings(&[recursor(Manner::Answers)])).await;
-    first.handle.reload(&agent_config::Dns::default(), vec![first.addr]);
-    for how in ["", " tcp"] {
-        check(first.addr, &format!("www.example.com A{how}"), &[FAILED]);
-    }
-    assert_eq!(first.handle.counters().recursor_loops(), 2);
-    // Two agents use each other as recursor. The query waits for itself until its time is over.
-    let second = serve(settings(&[first.addr])).await;
-    first.handle.reload(&agent_config::Dns::default(), vec![second.addr]);
-    check(first.addr, "www.example.com A", &[FAILED]);
-    check(first.addr, "six.node.consul AAAA", &[OURS, "answer six.node.consul. 0 IN AAAA fd00::6"]);
-    assert_eq!(second.handle.counters().recursed(), 1);
-    for served in [first, second] {
+#[test]
+fn an_answer_too_large_for_the_client_is_cut_and_whole_over_tcp() {
+    simulate!();
+    Runtime::new().expect("a runtime").block_on(async {
+        let served = serve(settings(&[recursor(Manner::Answers)])).await;
+        let of = |text: &str| Message::from_vec(&questions(text).remove(0).of(served.addr)).unwrap();
+        for (question, answers, is_cut) in [
+            ("big.example.com A noedns", 0, true),
+            ("big.example.com A", 0, true),
+            ("big.example.com A 4096", 100, false),
+            ("big.example.com A tcp", 100, false),
+            ("cut.example.com A", 0, true),
+            ("cut.example.com A tcp", 1, false),
+        ] {
+            let message = of(question);
+            assert_eq!((message.answers.len(), message.metadata.truncation), (answers, is_cut), "{question}");
+        }
         assert!(served.tasks.end(Duration::from_secs(5)).await, "the tasks did not end");
-    }
+    });
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn services_at_names_of_others_get_their_addresses_too() {
-    let served = serve(settings(&[recursor(Manner::Answers)])).await;
-    let alias = "answer hosted.service.consul. 0 IN CNAME www.example.com.";
-    check(served.addr, "hosted.service.consul A", &[OURS, alias, "answer www.example.com. 0 IN A 9.9.9.9"]);
-    let location = "answer hosted.service.consul. 0 IN SRV 1 1 87 www.example.com.";
-    check(served.addr, "hosted.service.consul SRV", &[OURS, location, "additional www.example.com. 0 IN A 9.9.9.9"]);
-    assert!(served.tasks.end(Duration::from_secs(5)).await, "the tasks did not end");
+#[test]
+fn a_recursor_that_is_ourselves_ends_in_a_failure() {
+    simulate!();
+    Runtime::new().expect("a runtime").block_on(async {
+        let first = serve(settings(&[recursor(Manner::Answers)])).await;
+        first.handle.reload(&agent_config::Dns::default(), vec![first.addr]);
+        for how in ["", " tcp"] {
+            check(first.addr, &format!("www.example.com A{how}"), &[FAILED]);
+        }
+        assert_eq!(first.handle.counters().recursor_loops(), 2);
+        // Two agents use each other as recursor. The query waits for itself until its time is over.
+        let second = serve(settings(&[first.addr])).await;
+        first.handle.reload(&agent_config::Dns::default(), vec![second.addr]);
+        check(first.addr, "www.example.com A", &[FAILED]);
+        check(first.addr, "six.node.consul AAAA", &[OURS, "answer six.node.consul. 0 IN AAAA fd00::6"]);
+        assert_eq!(second.handle.counters().recursed(), 1);
+        for served in [first, second] {
+            assert!(served.tasks.end(Duration::from_secs(5)).await, "the tasks did not end");
+        }
+    });
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn equal_queries_share_one_exchange() {
-    let upstream = UdpSocket::bind("127.0.0.1:0").unwrap();
-    let patient =
-        agent_config::Dns { recursor_timeout: Duration::from_secs(60), ..settings(&[upstream.local_addr().unwrap()]) };
-    let served = serve(patient).await;
-    for (question, records) in [("hosted.service.consul A", 2), ("www.example.com A", 1)] {
-        let before = served.handle.counters().recursed();
-        let clients = Vec::from_iter((0..150).map(|_| UdpSocket::bind("127.0.0.1:0").unwrap()));
-        for (count, client) in (1..).zip(&clients) {
-            client.send_to(&questions(question)[0].bytes(), served.addr).unwrap();
-            eventually("the query", || served.handle.counters().recursed() - before, |waiting| *waiting == count);
+#[test]
+fn services_at_names_of_others_get_their_addresses_too() {
+    simulate!();
+    Runtime::new().expect("a runtime").block_on(async {
+        let served = serve(settings(&[recursor(Manner::Answers)])).await;
+        let alias = "answer hosted.service.consul. 0 IN CNAME www.example.com.";
+        check(served.addr, "hosted.service.consul A", &[OURS, alias, "answer www.example.com. 0 IN A 9.9.9.9"]);
+        let location = "answer hosted.service.consul. 0 IN SRV 1 1 87 www.example.com.";
+        check(
+            served.addr,
+            "hosted.service.consul SRV",
+            &[OURS, location, "additional www.example.com. 0 IN A 9.9.9.9"],
+        );
+        assert!(served.tasks.end(Duration::from_secs(5)).await, "the tasks did not end");
+    });
+}
+
+#[test]
+fn equal_queries_share_one_exchange() {
+    simulate!();
+    Runtime::new().expect("a runtime").block_on(async {
+        let upstream = UdpSocket::bind("127.0.0.1:0").unwrap();
+        let patient = agent_config::Dns {
+            recursor_timeout: Duration::from_secs(60),
+            ..settings(&[upstream.local_addr().unwrap()])
+        };
+        let served = serve(patient).await;
+        for (question, records) in [("hosted.service.consul A", 2), ("www.example.com A", 1)] {
+            let before = served.handle.counters().recursed();
+            let clients = Vec::from_iter((0..150).map(|_| UdpSocket::bind("127.0.0.1:0").unwrap()));
+            for (count, client) in (1..).zip(&clients) {
+                client.send_to(&questions(question)[0].bytes(), served.addr).unwrap();
+                eventually("the query", || served.handle.counters().recursed() - before, |waiting| *waiting == count);
+            }
+            let mut packet = [0; 512];
+            let (length, from) = upstream.recv_from(&mut packet).unwrap();
+            let response = answer(&Message::from_vec(&packet[..length]).unwrap(), true);
+            upstream.send_to(&response.to_vec().unwrap(), from).unwrap();
+            for client in clients {
+                client.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+                let length = client.recv(&mut packet).unwrap();
+                assert_eq!(Message::from_vec(&packet[..length]).unwrap().answers.len(), records, "{question}");
+            }
         }
-        let mut packet = [0; 512];
-        let (length, from) = upstream.recv_from(&mut packet).unwrap();
-        let response = answer(&Message::from_vec(&packet[..length]).unwrap(), true);
-        upstream.send_to(&response.to_vec().unwrap(), from).unwrap();
-        for client in clients {
-            client.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
-            let length = client.recv(&mut packet).unwrap();
-            assert_eq!(Message::from_vec(&packet[..length]).unwrap().answers.len(), records, "{question}");
-        }
-    }
+    });
 }
 
 #[test]
