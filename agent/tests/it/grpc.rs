@@ -10,6 +10,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, SupportedProtocolVersion};
 use shared_x509::verifier::{Verifier, crypto_provider};
+use tokio::runtime::Runtime;
 
 use crate::support::{Agent, eventually, own_address, scratch, simulate};
 use crate::tls::make_certificates;
@@ -27,20 +28,24 @@ async fn wait_until_listed(agent: &Agent, request: &'static [u8], address: &str)
     while !response.chunk().await.unwrap().expect("a list").ends_with(expected.as_bytes()) {}
 }
 
-#[tokio::test]
-async fn a_server_lists_itself_by_its_lan_or_its_wan_address() {
-    let _ = shared_x509::verifier::crypto_provider().install_default();
-    let dir = scratch();
-    let agent = Agent::start(dir.path(), &["-dev", "-grpc-port=8502", "-node-id", NODE_ID, "-advertise-wan=127.0.0.9"]);
-    agent.wait_for_leader();
-    wait_until_listed(&agent, &[0, 0, 0, 0, 0], &agent.address).await;
-    wait_until_listed(&agent, &[0, 0, 0, 0, 2, 8, 1], "127.0.0.9").await;
+#[test]
+fn a_server_lists_itself_by_its_lan_or_its_wan_address() {
+    simulate!();
+    Runtime::new().expect("a runtime").block_on(async {
+        let _ = shared_x509::verifier::crypto_provider().install_default();
+        let dir = scratch();
+        let agent =
+            Agent::start(dir.path(), &["-dev", "-grpc-port=8502", "-node-id", NODE_ID, "-advertise-wan=127.0.0.9"]);
+        agent.wait_for_leader();
+        wait_until_listed(&agent, &[0, 0, 0, 0, 0], &agent.address).await;
+        wait_until_listed(&agent, &[0, 0, 0, 0, 2, 8, 1], "127.0.0.9").await;
 
-    let metrics = agent.get("/v1/agent/metrics?format=prometheus").body;
-    for name in ["connection_count", "request_count", "stream_count"] {
-        let expected = format!("consul_grpc_server_{name}{{server_type=\"external\"}} 2");
-        assert!(metrics.contains(&expected), "{expected}: {metrics}");
-    }
+        let metrics = agent.get("/v1/agent/metrics?format=prometheus").body;
+        for name in ["connection_count", "request_count", "stream_count"] {
+            let expected = format!("consul_grpc_server_{name}{{server_type=\"external\"}} 2");
+            assert!(metrics.contains(&expected), "{expected}: {metrics}");
+        }
+    });
 }
 
 #[test]
@@ -124,31 +129,34 @@ async fn is_answered(address: &str, version: &'static SupportedProtocolVersion, 
     client.build().unwrap().post(url).body(vec![0_u8; 5]).send().await.is_ok()
 }
 
-#[tokio::test]
-async fn the_tls_port_has_its_own_address_certificates_and_rules() {
-    let dir = scratch();
-    make_certificates(dir.path());
-    let at = dir.path().display();
-    // The test's certificate has no RSA key, so allowing only this RSA suite leaves no usable cipher suite for TLS 1.2.
-    let rsa_only = r#"tls_cipher_suites = "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256""#;
-    let cases =
-        [("ca_file", "", true), ("ca_path", r#"tls_min_version = "TLSv1_3""#, false), ("ca_file", rsa_only, false)];
-    for (ca_key, rule, speaks_tls12) in cases {
-        let address = own_address();
-        let config = format!(
-            r#"-hcl=addresses {{ grpc_tls = "{address}" }}
-            tls {{ grpc {{
-                {ca_key} = "{at}/consul-agent-ca.pem"
-                cert_file = "{at}/dc1-server-consul-0.pem"
-                key_file = "{at}/dc1-server-consul-0-key.pem"
-                verify_incoming = true
-                {rule}
-            }} }}"#
-        );
-        let agent = Agent::start(dir.path(), &["-dev", "-grpc-tls-port=8503", &config]);
-        agent.wait_for_leader();
-        assert!(is_answered(&address, &TLS13, Some(dir.path())).await, "{config}");
-        assert!(!is_answered(&address, &TLS13, None).await, "{config}");
-        assert_eq!(is_answered(&address, &TLS12, Some(dir.path())).await, speaks_tls12, "{config}");
-    }
+#[test]
+fn the_tls_port_has_its_own_address_certificates_and_rules() {
+    simulate!();
+    Runtime::new().expect("a runtime").block_on(async {
+        let dir = scratch();
+        make_certificates(dir.path());
+        let at = dir.path().display();
+        // The test's certificate has no RSA key, so allowing only this RSA suite leaves no usable cipher suite for TLS 1.2.
+        let rsa_only = r#"tls_cipher_suites = "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256""#;
+        let cases =
+            [("ca_file", "", true), ("ca_path", r#"tls_min_version = "TLSv1_3""#, false), ("ca_file", rsa_only, false)];
+        for (ca_key, rule, speaks_tls12) in cases {
+            let address = own_address();
+            let config = format!(
+                r#"-hcl=addresses {{ grpc_tls = "{address}" }}
+                tls {{ grpc {{
+                    {ca_key} = "{at}/consul-agent-ca.pem"
+                    cert_file = "{at}/dc1-server-consul-0.pem"
+                    key_file = "{at}/dc1-server-consul-0-key.pem"
+                    verify_incoming = true
+                    {rule}
+                }} }}"#
+            );
+            let agent = Agent::start(dir.path(), &["-dev", "-grpc-tls-port=8503", &config]);
+            agent.wait_for_leader();
+            assert!(is_answered(&address, &TLS13, Some(dir.path())).await, "{config}");
+            assert!(!is_answered(&address, &TLS13, None).await, "{config}");
+            assert_eq!(is_answered(&address, &TLS12, Some(dir.path())).await, speaks_tls12, "{config}");
+        }
+    });
 }
