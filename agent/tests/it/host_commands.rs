@@ -1,17 +1,16 @@
 //! The commands `data` and `secure install`, which prepare the files of a host's agent from its configuration.
 
 use std::fs;
-use std::io::{Seek, Write};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::Output;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use agent_tls::pki::{self, Request, Role, Validity};
 use rustix::process::Signal;
 use shared_time::WallTime;
 
-use crate::support::{Agent, eventually, leader_among, own_address, scratch};
+use crate::support::{Agent, eventually, leader_among, own_address, run_command_with_input, scratch, simulate};
 use crate::tls::{EndsWriter, succeeds, write};
 
 /// A user without a name.
@@ -32,11 +31,9 @@ fn launch(host: &Path, address: &str) -> Agent {
 
 /// Runs a command of two words and an optional argument on a host.
 fn run(host: &Path, line: &str, input: &[u8]) -> Output {
-    let mut stdin = tempfile::tempfile().unwrap();
-    stdin.write_all(input).and_then(|()| stdin.rewind()).unwrap();
     let mut words: Vec<_> = line.split(' ').collect();
     words.insert(2, "-config-dir=etc");
-    Command::new(env!("CARGO_BIN_EXE_agent")).args(words).current_dir(host).stdin(stdin).output().unwrap()
+    run_command_with_input(host, words, &[], input)
 }
 
 #[track_caller]
@@ -48,6 +45,7 @@ fn check(host: &Path, line: &str, input: &[u8], code: i32, expected: &str) {
 
 #[test]
 fn a_server_starts_once_from_a_snapshot_that_was_written_before_its_directory_existed() {
+    simulate!();
     let dir = scratch();
     let host = dir.path();
     configure(host, "server = true\nbootstrap_expect = 1");
@@ -140,6 +138,7 @@ fn expire(secured: &Path, host: &Path, role: Role, name: &str) {
 
 #[test]
 fn certificates_are_renewed_before_and_after_their_expiry_without_a_failed_write() {
+    simulate!();
     let dir = scratch();
     let kinds = ["server", "server", "server", "client"];
     let addresses = kinds.map(|_| own_address());
