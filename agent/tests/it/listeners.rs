@@ -37,6 +37,7 @@ fn until_closed(stream: TcpStream) -> String {
 
 #[test]
 fn max_header_bytes_lowers_and_raises_the_limit() {
+    simulate!();
     for (limit, size, status) in [(1, 4_000, 200), (1, 4_200, 431), (600_000, 590_000, 200)] {
         let dir = scratch();
         let agent = server(dir.path(), &[&format!("-hcl=http_config {{ max_header_bytes = {limit} }}")]);
@@ -107,6 +108,7 @@ fn https_is_served_on_a_unix_socket_with_its_curves_to_a_client_of_http_1_0() {
 
 #[test]
 fn each_tls_port_has_its_own_curves_or_the_default_ones() {
+    simulate!();
     let dir = scratch();
     make_certificates(dir.path());
     let curves = r#"ports { https = 8501 grpc_tls = 8503 }
