@@ -1,25 +1,33 @@
 //! Snapshot archives: restored through any agent, moved from a real Consul to this agent and back.
 
 use std::path::{Path, PathBuf};
+use std::process::Output;
 
 use serde_json::Value;
 
 use crate::support::Lan;
 use crate::support::real_consul::{self, RealConsul, run};
-use crate::support::{Agent, Stream, eventually, own_address, scratch, simulate};
+use crate::support::{Agent, Stream, eventually, own_address, run_command, scratch, simulate};
 
 /// Written by Consul 1.8.7, with keys, a lock, services of the mesh, prepared queries and access control.
 const GENUINE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/state/archive/src/consul-1.8.7.snap");
-
-fn ours() -> PathBuf {
-    PathBuf::from(env!("CARGO_BIN_EXE_agent"))
-}
 
 /// Runs `snapshot …` with an agent and returns standard output and error.
 #[track_caller]
 fn snapshot(program: &PathBuf, address: &str, action: &str, file: &Path) -> (String, String) {
     let words = ["snapshot".to_owned(), action.to_owned(), file.to_string_lossy().into_owned()];
-    let output = run(program, &words, &[("CONSUL_HTTP_ADDR", address)], "");
+    outputs(action, &run(program, &words, &[("CONSUL_HTTP_ADDR", address)], ""))
+}
+
+/// Like [`snapshot`], with our command, which may be simulated.
+#[track_caller]
+fn our_snapshot(address: &str, action: &str, file: &Path) -> (String, String) {
+    let words = ["snapshot", action, file.to_str().expect("UTF-8")];
+    outputs(action, &run_command(Path::new("."), words, &[("CONSUL_HTTP_ADDR", address)]))
+}
+
+#[track_caller]
+fn outputs(action: &str, output: &Output) -> (String, String) {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let out = text(&output.stdout);
     let err = text(&output.stderr);
@@ -29,6 +37,7 @@ fn snapshot(program: &PathBuf, address: &str, action: &str, file: &Path) -> (Str
 
 #[test]
 fn a_client_restores_and_saves_the_state_of_its_servers() {
+    simulate!();
     let dir = scratch();
     let addresses: Vec<_> = (0..2).map(|_| own_address()).collect();
     let start = |name: &str, address: &str, more: &[&str]| {
@@ -49,7 +58,7 @@ fn a_client_restores_and_saves_the_state_of_its_servers() {
     let (_, mut events) = Stream::open(&client.http(), "/v1/agent/events?kind=raft", None).expect("a stream");
     events.until(|_, data| data["Type"] == "state" && data["Role"] == "leader");
 
-    let (out, err) = snapshot(&ours(), &client.http(), "restore", Path::new(GENUINE));
+    let (out, err) = our_snapshot(&client.http(), "restore", Path::new(GENUINE));
     assert_eq!(out, "Restored snapshot\n");
     events.until(|_, data| data["Type"] == "snapshot-restored");
     for server in &servers {
@@ -66,11 +75,11 @@ fn a_client_restores_and_saves_the_state_of_its_servers() {
     }
 
     let saved = dir.path().join("saved.snap");
-    let (out, _) = snapshot(&ours(), &client.http(), "save", &saved);
+    let (out, _) = our_snapshot(&client.http(), "save", &saved);
     assert!(out.starts_with("Saved and verified snapshot to index "), "{out}");
     client.put("/v1/kv/a", "two");
     let follower = servers.iter().find(|server| !client.get("/v1/status/leader").body.contains(&server.address));
-    snapshot(&ours(), &follower.expect("a follower").http(), "restore", &saved);
+    our_snapshot(&follower.expect("a follower").http(), "restore", &saved);
     assert_eq!(client.get("/v1/kv/a?raw").body, "one");
     let names: Vec<_> = std::fs::read_dir(dir.path()).expect("a directory").flatten().map(|e| e.file_name()).collect();
     assert_eq!(names.len(), 4, "no temporary file is left: {names:?}");
@@ -155,7 +164,7 @@ fn a_consul_cluster_moves_here_and_back() {
     assert!(inspected.contains("Version"), "{inspected}");
 
     let new = RealConsul::start(&theirs);
-    snapshot(&ours(), &new.address(), "restore", &back);
+    our_snapshot(&new.address(), "restore", &back);
     assert_eq!(shown(|path| new.http(path)), before);
     assert_eq!(new.order("/v1/kv/after", "x").trim(), "true");
 }
