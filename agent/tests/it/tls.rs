@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use rustix::process::Signal;
+use tokio::runtime::Runtime;
 
 use crate::support::{
     Agent, Stream, eventually, http_request, leader_among, own_address, reserve_core, run_command, scratch, simulate,
@@ -264,33 +265,37 @@ async fn is_drained(request: reqwest::RequestBuilder) -> bool {
     response.is_ok_and(|response| response.status() == 404) && has_ended.await.is_ok()
 }
 
-#[tokio::test]
-async fn https_speaks_http_2_and_http_1() {
-    let dir = scratch();
-    make_certificates(dir.path());
-    let agent = Agent::start(dir.path(), &["-dev", "-hcl", &settings(dir.path(), "server", "ports { https = 8501 }")]);
-    agent.wait_for_leader();
-    let url = |path: &str| format!("https://{}:8501/v1/{path}", agent.address);
-    for (protocol, version) in [("h2", reqwest::Version::HTTP_2), ("http/1.1", reqwest::Version::HTTP_11)] {
-        let mut tls =
-            std::sync::Arc::new(shared_x509::verifier::Verifier::insecure()).into_config().with_no_client_auth();
-        tls.alpn_protocols = vec![protocol.into()];
-        let client = reqwest::Client::builder().no_proxy().use_preconfigured_tls(tls).build().expect("a client");
-        let key = url(&format!("kv/{protocol}"));
-        let value = "x".repeat(400 << 10);
-        let first = client.get(&key).send().await.expect("answered");
-        assert_eq!((first.version(), first.status().as_u16()), (version, 404));
-        let index = first.headers()["x-consul-index"].to_str().expect("a number");
-        // With HTTP/2, the blocking query and the write share one connection.
-        let blocking = client.get(format!("{key}?raw&index={index}"));
-        let write = client.put(&key).body(value.clone());
-        let (read, written) = tokio::join!(blocking.send(), write.send());
-        assert_eq!(written.expect("answered").text().await.expect("a body").trim(), "true");
-        assert!(read.expect("answered").text().await.expect("a body") == value, "{protocol}");
-        // Try several times: the agent drains a body only for a short time, which may not be enough on a busy machine.
-        let attempts = futures_util::stream::iter(0..20).then(|_| is_drained(client.post(url("unknown"))));
-        assert!(attempts.any(std::future::ready).await, "{protocol}: the body of a refused request");
-    }
+#[test]
+fn https_speaks_http_2_and_http_1() {
+    simulate!();
+    Runtime::new().expect("a runtime").block_on(async {
+        let dir = scratch();
+        make_certificates(dir.path());
+        let agent =
+            Agent::start(dir.path(), &["-dev", "-hcl", &settings(dir.path(), "server", "ports { https = 8501 }")]);
+        agent.wait_for_leader();
+        let url = |path: &str| format!("https://{}:8501/v1/{path}", agent.address);
+        for (protocol, version) in [("h2", reqwest::Version::HTTP_2), ("http/1.1", reqwest::Version::HTTP_11)] {
+            let mut tls =
+                std::sync::Arc::new(shared_x509::verifier::Verifier::insecure()).into_config().with_no_client_auth();
+            tls.alpn_protocols = vec![protocol.into()];
+            let client = reqwest::Client::builder().no_proxy().use_preconfigured_tls(tls).build().expect("a client");
+            let key = url(&format!("kv/{protocol}"));
+            let value = "x".repeat(400 << 10);
+            let first = client.get(&key).send().await.expect("answered");
+            assert_eq!((first.version(), first.status().as_u16()), (version, 404));
+            let index = first.headers()["x-consul-index"].to_str().expect("a number");
+            // With HTTP/2, the blocking query and the write share one connection.
+            let blocking = client.get(format!("{key}?raw&index={index}"));
+            let write = client.put(&key).body(value.clone());
+            let (read, written) = tokio::join!(blocking.send(), write.send());
+            assert_eq!(written.expect("answered").text().await.expect("a body").trim(), "true");
+            assert!(read.expect("answered").text().await.expect("a body") == value, "{protocol}");
+            // Try several times: the agent drains a body only for a short time, which may not be enough on a busy machine.
+            let attempts = futures_util::stream::iter(0..20).then(|_| is_drained(client.post(url("unknown"))));
+            assert!(attempts.any(std::future::ready).await, "{protocol}: the body of a refused request");
+        }
+    });
 }
 
 #[test]
