@@ -9,7 +9,7 @@ use rustix::process::{Pid, Signal};
 use serde_json::{Value, json};
 
 use crate::support::real_consul::{self, RealConsul};
-use crate::support::{Agent, eventually, own_address, scratch};
+use crate::support::{Agent, eventually, own_address, scratch, simulate};
 
 /// Starts a server with these watches.
 fn server(dir: &Path, watches: &Value) -> Agent {
@@ -132,6 +132,7 @@ fn a_running_handler_is_asked_to_end_when_the_agent_stops() {
 
 #[test]
 fn a_wrong_watch_prevents_the_start() {
+    simulate!();
     let dir = scratch();
     configure(dir.path(), &json!([{ "type": "key", "args": ["true"] }]));
     let file = dir.path().join("watches.json").to_string_lossy().into_owned();
