@@ -121,6 +121,13 @@ impl KeyTree {
         }
     }
 
+    pub(super) fn assert_invariants(&self) {
+        self.root.assert_summaries();
+        let keys = || self.entries(0..usize::MAX).map(|entry| entry.key.as_str());
+        assert!(keys().is_sorted_by(|one, next| one < next), "the keys are out of order");
+        keys().for_each(|key| assert!(self.get(key).is_some(), "the bounds of the tree hide {key:?}"));
+    }
+
     /// The number of keys for which `is_before` holds. It must hold for all keys up to some point in their order, and
     /// for none after it.
     fn count_while(&self, is_before: &dyn Fn(&str) -> bool) -> usize {
@@ -172,6 +179,13 @@ impl PartialEq for KeyTree {
 impl Subtree {
     fn new(node: Node) -> Self {
         Self { summary: node.summary(), node: Arc::new(node) }
+    }
+
+    fn assert_summaries(&self) {
+        assert_eq!(self.summary, self.node.summary(), "a summary differs from its subtree");
+        if let Node::Branch(children) = &*self.node {
+            children.iter().for_each(|(_, child)| child.assert_summaries());
+        }
     }
 
     fn summary_of(&self, mut positions: Range<usize>) -> Summary {
@@ -335,6 +349,14 @@ mod tests {
         assert_eq!(slice.total(), summary, "{prefix:?}");
     }
 
+    #[test]
+    #[should_panic(expected = "a summary differs")]
+    fn a_wrong_summary_breaks_an_invariant() {
+        let mut tree = KeyTree::default();
+        tree.root.summary.bytes += 1;
+        tree.assert_invariants();
+    }
+
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(64))]
 
@@ -359,6 +381,7 @@ mod tests {
                 }
                 prop_assert_eq!(tree.total().count, model.len());
                 if number % 40 == 39 {
+                    tree.assert_invariants();
                     views.push((tree.clone(), model.clone()));
                 }
             }

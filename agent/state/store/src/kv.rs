@@ -5,6 +5,7 @@
 //! then keeps the indexes of their prefixes. The deletion of a large tree drops all tombstones, its own too, and its
 //! index becomes the least one of every prefix.
 
+use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -330,6 +331,15 @@ impl Kv {
             .max();
         // Consul: a prefix that never had a key has the index of the table.
         live.max(dead).map_or(self.index, |index| index.max(self.past_deletions.index_of(prefix)))
+    }
+
+    pub(super) fn assert_invariants(&self) {
+        self.entries.assert_invariants();
+        let tombstones: BTreeSet<_> = self.tombstones().map(|tombstone| (&tombstone.key, tombstone.index)).collect();
+        for (key, index) in &self.deleted {
+            assert!(self.entry(key).is_none(), "{key:?} exists, and counts as deleted");
+            assert!(tombstones.contains(&(key, *index)), "the deletion of {key:?} has no tombstone");
+        }
     }
 
     // The following methods give snapshots access to the table.

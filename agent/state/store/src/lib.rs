@@ -16,6 +16,7 @@ mod coordinates;
 mod digest;
 mod expansion;
 pub mod history;
+mod invariants;
 mod key_tree;
 mod kv;
 pub mod list;
@@ -122,9 +123,10 @@ pub enum LoadError {
 }
 
 impl Store {
-    /// Applies the command of the log entry with this `index` (openraft's plus 1, as Consul counts) and time.
+    /// Applies the command of the log entry with this index (openraft's plus 1, as Consul counts) and time.
     /// The changes name the topics that it touched, and are empty when it changed nothing.
-    pub fn apply(&mut self, index: u64, at: WallTime, command: Command) -> (Outcome, Changes) {
+    pub fn apply(&mut self, in_log: u64, at: WallTime, command: Command) -> (Outcome, Changes) {
+        let indexes_before = cfg!(debug_assertions).then(|| self.indexes_of_tables());
         let mut changes = Changes::default();
         self.time = self.time.max(at.micros());
         self.format = self.format.max(Format(command.format()));
@@ -132,11 +134,17 @@ impl Store {
             staged.store.format = self.format;
         }
         self.drop_idle_restore(&mut changes);
-        let index = index + self.restored.offset;
+        let index = self.index_of_entry(in_log);
         let at = LogPosition { index, time: self.time };
         self.catalog.status_changes.advance(self.time);
         let outcome = self.execute(at, command, &mut changes);
         self.write_results.expire(self.time);
+        if let Some(before) = indexes_before {
+            self.assert_indexes_follow(before, index, &changes);
+            if self.is_check_due(in_log) {
+                self.assert_invariants();
+            }
+        }
         (outcome, changes)
     }
 

@@ -125,6 +125,16 @@ impl PreparedQueries {
         self.queries.get(id)
     }
 
+    pub(super) fn assert_invariants(&self) {
+        let mut rebuilt = Self::default();
+        self.all().for_each(|query| rebuilt.insert(Arc::clone(query)));
+        assert_eq!(self.by_session, rebuilt.by_session, "the index of queries by session differs from their table");
+        for (name, id) in &self.names {
+            let actual = self.get(id).and_then(|query| name_key(&query.fields));
+            assert_eq!(actual.as_ref(), Some(name), "the index of query names is wrong about {id}");
+        }
+    }
+
     /// The query to execute for an ID or a name.
     pub(super) fn resolve(&self, id_or_name: &str) -> Option<&Arc<PreparedQuery>> {
         let id = if id_or_name.len() == 36 { Uuid::try_parse(id_or_name).ok() } else { None };

@@ -134,8 +134,26 @@ impl WriteResults {
         })
     }
 
+    pub(super) fn assert_invariants(&self) {
+        let bytes: usize = self.details.values().map(|detail| detail.bytes).sum();
+        assert_eq!(self.detail_bytes, bytes, "the size of the outcomes differs from their sum");
+        assert!(bytes <= DETAIL_BYTES_MAX, "the outcomes exceed their limit");
+        assert!(self.writers.len() <= WRITERS_MAX, "the writers exceed their limit");
+    }
+
     /// The approximate size in memory.
     pub(super) fn bytes(&self) -> usize {
         self.writers.len() * 2 * size_of::<LastWrite>() + self.detail_bytes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[should_panic(expected = "differs from their sum")]
+    fn a_wrong_size_breaks_an_invariant() {
+        WriteResults { detail_bytes: 1, ..WriteResults::default() }.assert_invariants();
     }
 }

@@ -6,6 +6,7 @@
 mod diff;
 mod error;
 mod identity;
+mod invariants;
 mod login;
 mod policies;
 mod query;

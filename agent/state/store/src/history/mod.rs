@@ -3,6 +3,7 @@
 //! The value that a write left is in the key's next record, or in the table, so each value is kept once. Prefixes that
 //! overlap record independently. Recursive deletes also go to the trash, which lists and restores fall back on.
 
+mod invariants;
 mod list;
 mod restore;
 mod timeline;

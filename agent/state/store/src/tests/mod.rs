@@ -9,6 +9,7 @@ mod expansion;
 mod formats;
 mod history;
 mod history_timeline;
+mod invariants;
 mod large_trees;
 mod lists;
 mod lock_properties;
