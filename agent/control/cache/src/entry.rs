@@ -69,6 +69,12 @@ impl Entry {
         answer
     }
 
+    pub(crate) fn assert_invariants(&self) {
+        self.rows.assert_invariants(self.readers.answer_ids());
+        self.readers.assert_invariants();
+        self.variants.assert_invariants();
+    }
+
     /// Drops all that no reader needs in an outage.
     pub(crate) fn trim(&mut self, key: RowKey) {
         self.variants = Variants::default();

@@ -132,6 +132,11 @@ impl Readers {
         self.bytes + self.subscription_bytes * self.subscriptions.len()
     }
 
+    pub(crate) fn assert_invariants(&self) {
+        let bytes: usize = self.by_token.iter().map(|(token, reader)| reader.weight(token)).sum();
+        assert_eq!(self.bytes, bytes, "the weight of the readers differs from its sum");
+    }
+
     /// Whether a result names instances, datacenters or coordinates. The entry knows that of rows.
     pub(crate) fn have_content(&self) -> bool {
         self.by_token.values().filter_map(|reader| reader.last.as_ref()).any(|last| match &last.value {
@@ -227,5 +232,16 @@ impl Readers {
         let idle: Vec<_> = idle.map(|(token, _)| Arc::clone(token)).collect();
         idle.iter().for_each(|token| self.remove(token));
         !idle.is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[should_panic(expected = "differs from its sum")]
+    fn a_weight_without_a_reader_breaks_an_invariant() {
+        Readers { bytes: 1, ..Readers::default() }.assert_invariants();
     }
 }

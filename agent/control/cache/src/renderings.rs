@@ -55,6 +55,15 @@ impl Variants {
         self.bytes
     }
 
+    pub(crate) fn assert_invariants(&self) {
+        let variants = || self.by_name.iter().flatten().map(|(_, variant)| variant);
+        let bytes: usize = variants().map(|variant| variant.bytes).sum();
+        assert_eq!(self.bytes, bytes, "the weight of the variants differs from its sum");
+        for variant in variants() {
+            assert!(variant.renderings.0.len() <= RENDERINGS_MAX, "the renderings exceed their limit");
+        }
+    }
+
     fn renderings(&mut self, name: &str) -> Option<Renderings> {
         Some(self.by_name.as_mut()?.get(name)?.renderings.clone())
     }
@@ -164,5 +173,16 @@ impl Query {
         let new = Rendering { index, etag, body: render(before.base_for(index).as_ref())? };
         self.change(|entry| entry.variants.add(variant, Some(&new)));
         Ok(new.body)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[should_panic(expected = "differs from its sum")]
+    fn a_weight_without_a_variant_breaks_an_invariant() {
+        Variants { by_name: None, bytes: 1 }.assert_invariants();
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Nothing here decides that an answer is current, or which rows a token may see.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use agent_backend::calls::Read;
@@ -115,6 +115,21 @@ impl Rows {
         self.sweep(key, used);
     }
 
+    /// `used` are the answers of the readers, whose memory only this counts.
+    pub(crate) fn assert_invariants(&self, used: impl Iterator<Item = u64>) {
+        let Known { rows, etags, tagged, .. } = &*self.known;
+        let in_answers: BTreeSet<_> = self.answers.values().flat_map(|it| it.rows.iter().map(|row| row.id)).collect();
+        assert!(rows.iter().map(|row| row.id).eq(in_answers), "the rows differ from those of the answers");
+        for id in used.chain(tagged.iter().map(|(_, answer)| answer.id)) {
+            assert!(self.answers.contains_key(&id), "an answer in use is not kept");
+        }
+        assert_eq!(etags.len(), tagged.len(), "the tags differ from their answers");
+        assert!(etags.len() <= TAGS_MAX, "the tags exceed their limit");
+        let rows_bytes: usize = rows.iter().map(|row| ROW_BYTES + row.bytes.len()).sum();
+        let answers_bytes: usize = self.answers.values().map(list_weight).sum();
+        assert_eq!(self.weight(), rows_bytes + answers_bytes, "the weight of the rows differs from its sum");
+    }
+
     fn set_rows(&mut self, key: RowKey, rows: Vec<Arc<Row>>) {
         Arc::make_mut(&mut self.known).set_rows(key, rows);
         self.rows_bytes = self.known.rows.iter().map(|row| ROW_BYTES + row.bytes.len()).sum();
@@ -180,5 +195,16 @@ impl ConditionalRead<'_> {
             let answer = Answer::new(key, rows, is_list);
             Ok(self.query.change(|entry| entry.add(key, head.index, head.etag, &answer)))
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[should_panic(expected = "an answer in use is not kept")]
+    fn a_dropped_answer_of_a_reader_breaks_an_invariant() {
+        Rows::default().assert_invariants([1].into_iter());
     }
 }

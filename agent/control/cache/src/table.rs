@@ -23,6 +23,10 @@ const SPARE_BYTES_MAX: usize = 192 << 20;
 /// An unread entry is trimmed after this time. That is longer than a blocking query waits, so that the next rendering
 /// can copy rows from the last one.
 const SPARE_TIME_MAX: Duration = Duration::from_secs(15 * 60);
+/// Builds with debug assertions check a table and an entry up to these sizes after each change, which bounds the cost.
+/// A larger table is checked when it expires entries.
+const CHECKED_SLOTS_MAX: usize = 64;
+const CHECKED_ENTRY_BYTES_MAX: usize = 64 << 10;
 
 pub(crate) type SharedEntry = Arc<Mutex<Entry>>;
 
@@ -109,6 +113,20 @@ impl Table {
             self.trim(&key);
         }
         self.make_room();
+        if cfg!(debug_assertions) {
+            self.assert_invariants();
+        }
+    }
+
+    fn assert_invariants(&self) {
+        let weights = || self.slots.iter().map(|(_, slot)| slot.weight);
+        let all: usize = weights().map(|weight| weight.all).sum();
+        let spare: usize = weights().map(|weight| weight.spare).sum();
+        assert_eq!((self.weight.all, self.weight.spare), (all, spare), "the weight of the table differs from its sum");
+        assert!(!self.exceeds(self.weight), "the table exceeds its budget");
+        for (key, ()) in self.untrimmed.iter().chain(&self.misses) {
+            assert!(self.slots.contains(key), "a removed entry is still listed");
+        }
     }
 
     fn exceeds(&self, weight: Weight) -> bool {
@@ -128,6 +146,9 @@ impl Table {
             }
         }
         metrics::gauge!("quorate.cache.bytes").set(self.weight.all as f64);
+        if cfg!(debug_assertions) && self.slots.len() <= CHECKED_SLOTS_MAX {
+            self.assert_invariants();
+        }
     }
 
     /// The newest miss is spared, because it may be a query that waits for its first result.
@@ -176,6 +197,22 @@ impl Table {
         let before = std::mem::replace(&mut slot.weight, entry.weight(key));
         self.weight.all = self.weight.all - before.all + slot.weight.all;
         self.weight.spare = self.weight.spare - before.spare + slot.weight.spare;
+        if cfg!(debug_assertions) && slot.weight.all <= CHECKED_ENTRY_BYTES_MAX {
+            entry.assert_invariants();
+        }
         slot.weight
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[should_panic(expected = "differs from its sum")]
+    fn a_weight_without_an_entry_breaks_an_invariant() {
+        let mut table = Table::new(100, RowKey(0, 0));
+        table.weight.all += 1;
+        table.assert_invariants();
     }
 }
