@@ -10,7 +10,7 @@ jobs:
   # These steps compile nothing but cargo-deny.
   sources:
     runs-on: ubuntu-latest
-    container: rust:bookworm
+    container: rust:1.95.0-bookworm
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@v7
@@ -24,7 +24,7 @@ jobs:
 
   lints:
     runs-on: ubuntu-latest
-    container: rust:bookworm
+    container: rust:1.95.0-bookworm
     timeout-minutes: 40
     steps:
       - uses: actions/checkout@v7
@@ -35,7 +35,7 @@ jobs:
     runs-on: ubuntu-latest
     # Network namespaces need a privileged root.
     container: &privileged
-      image: rust:bookworm
+      image: rust:1.95.0-bookworm
       options: --privileged --init
     timeout-minutes: 180
     steps:
@@ -48,7 +48,7 @@ jobs:
 
   planted:
     runs-on: ubuntu-latest
-    container: rust:bookworm
+    container: rust:1.95.0-bookworm
     timeout-minutes: 100
     steps:
       - uses: actions/checkout@v7
@@ -135,7 +135,7 @@ jobs:
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v7
-      - run: rustup toolchain install stable --profile minimal
+      - run: rustup toolchain install 1.95.0 --profile minimal && rustup default 1.95.0
       - uses: Swatinem/rust-cache@v2
       - run: >-
           cargo test --locked --workspace --lib --bins --no-fail-fast
@@ -156,6 +156,6 @@ jobs:
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@v7
-      - run: rustup toolchain install stable --profile minimal
+      - run: rustup toolchain install 1.95.0 --profile minimal && rustup default 1.95.0
       - uses: Swatinem/rust-cache@v2
       - run: cargo run --locked -p console --no-default-features -- --version

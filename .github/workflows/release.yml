@@ -20,7 +20,8 @@ jobs:
           python-version: "3.12"
       - name: Install the tools
         run: |
-          rustup toolchain install stable --profile minimal --target x86_64-unknown-linux-musl,aarch64-unknown-linux-musl
+          rustup toolchain install 1.95.0 --profile minimal --target x86_64-unknown-linux-musl,aarch64-unknown-linux-musl
+          rustup default 1.95.0
           pip install -r assets/package/requirements.txt
           sudo apt-get update
           sudo apt-get install -y qemu-user

@@ -9,7 +9,7 @@ permissions:
 jobs:
   operations:
     runs-on: ubuntu-latest
-    container: rust:bookworm
+    container: rust:1.95.0-bookworm
     timeout-minutes: 180
     strategy:
       fail-fast: false
@@ -27,7 +27,7 @@ jobs:
 
   nemesis:
     runs-on: ubuntu-latest
-    container: rust:bookworm
+    container: rust:1.95.0-bookworm
     timeout-minutes: 180
     steps:
       - uses: actions/checkout@v7
