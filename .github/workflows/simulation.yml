@@ -11,6 +11,9 @@ jobs:
     runs-on: ubuntu-latest
     container: rust:1.95.0-bookworm
     timeout-minutes: 180
+    env:
+      # Asserts the invariants of store, gossip and cache.
+      CARGO_PROFILE_RELEASE_DEBUG_ASSERTIONS: "true"
     strategy:
       fail-fast: false
       matrix:
