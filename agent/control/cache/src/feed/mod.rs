@@ -213,7 +213,7 @@ impl Feed {
             return None;
         }
         count_fetch_error();
-        // If servers before 0.7.0 refuse further blocking queries, the readers revalidate the answer instead.
+        // If a Consul server refuses a blocking query by its rate limit, the readers revalidate the answer instead.
         let is_limit_on_waiting = error.is_too_many_requests() && !matches!(error, Error::RateExceeded);
         (before.current().is_none() || !is_limit_on_waiting).then_some(FAILURE_PAUSE)
     }
