@@ -1,8 +1,14 @@
-//! Encodes the DER values of keys and signatures.
+//! Encodes the DER values of keys and signatures, and wraps DER in PEM.
 
 use der::asn1::{AnyRef, BitStringRef, OctetString, UintRef};
 use der::{Encode, Tag};
+use pem::{EncodeConfig, LineEnding, Pem};
 use x509_cert::ext::pkix::AuthorityKeyIdentifier;
+
+/// A block of PEM as Go writes it: lines of 64 characters that end in a line feed.
+pub fn pem(label: &str, der: &[u8]) -> String {
+    pem::encode_config(&Pem::new(label, der), EncodeConfig::new().set_line_ending(LineEnding::LF))
+}
 
 /// A sequence of elements that are already encoded.
 pub fn sequence(elements: &[&[u8]]) -> Vec<u8> {

@@ -201,7 +201,7 @@ impl Certificates {
         let set = self.current.load();
         let rpc = &set.sources.as_ref().filter(|sources| sources.settings.auto_encrypt.allow_tls)?.rpc;
         Some(SignedResponse {
-            manual_roots: rpc.cas.iter().map(|ca| pki::pem("CERTIFICATE", ca)).collect(),
+            manual_roots: rpc.cas.iter().map(|ca| shared_x509::encode::pem("CERTIFICATE", ca)).collect(),
             verify_server_hostname: rpc.rules.verify_server_hostname,
             ..SignedResponse::default()
         })

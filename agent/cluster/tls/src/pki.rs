@@ -5,7 +5,6 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use base64::Engine;
 use rcgen::{
     BasicConstraints, CertificateParams, CustomExtension, DistinguishedName, DnType, ExtendedKeyUsagePurpose,
     GeneralSubtree, IsCa, KeyIdMethod, KeyPair, KeyUsagePurpose, NameConstraints, PublicKeyData, SanType,
@@ -138,7 +137,7 @@ pub fn sign(certificate: &[u8], key: &[u8], request: &Request, validity: Validit
     }
     params.subject_alt_names.extend(addresses.into_iter().map(SanType::IpAddress));
     let signed = issue(&params, None, &key.subject_public_key_info(), Some(issuer.subject()), &*ca.key)?;
-    let certificate = pem("CERTIFICATE", &signed);
+    let certificate = encode::pem("CERTIFICATE", &signed);
     verify(&certificate, &ca, validity.now)?;
     Ok(Pair { certificate, key: key_pem(&key) })
 }
@@ -243,13 +242,7 @@ pub(super) fn key_pem(key: &KeyPair) -> String {
     let number = pkcs8.windows(NUMBER.len()).position(|window| window == NUMBER);
     let number = number.and_then(|at| pkcs8.get(at..at + NUMBER.len() + 32));
     let (Some(number), 65) = (number, key.public_key_raw().len()) else { return key.serialize_pem() };
-    pem("EC PRIVATE KEY", &encode::sequence(&[number, CURVE, POINT, key.public_key_raw()]))
-}
-
-pub(super) fn pem(label: &str, der: &[u8]) -> String {
-    let text = base64::engine::general_purpose::STANDARD.encode(der);
-    let lines: String = text.as_bytes().chunks(64).map(|line| String::from_utf8_lossy(line) + "\n").collect();
-    format!("-----BEGIN {label}-----\n{lines}-----END {label}-----\n")
+    encode::pem("EC PRIVATE KEY", &encode::sequence(&[number, CURVE, POINT, key.public_key_raw()]))
 }
 
 #[cfg(test)]

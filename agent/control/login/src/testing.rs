@@ -1,7 +1,7 @@
 //! An identity provider for tests: a key that signs JWTs.
 
 use base64::Engine;
-use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING as ES256, EcdsaKeyPair, KeyPair};
 use rustls::pki_types::alg_id;
@@ -24,7 +24,7 @@ impl Issuer {
 
     pub fn pem(&self) -> String {
         let der = encode::public_key(&alg_id::ECDSA_P256, self.key.public_key().as_ref());
-        format!("-----BEGIN PUBLIC KEY-----\n{}\n-----END PUBLIC KEY-----\n", STANDARD.encode(der))
+        encode::pem("PUBLIC KEY", &der)
     }
 
     pub fn jwk(&self) -> Value {

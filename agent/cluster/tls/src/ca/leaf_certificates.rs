@@ -12,12 +12,13 @@ use shared_api::encoding::Time;
 use shared_go::url::path;
 use shared_text::format::hex_with_colons;
 use shared_time::WallTime;
+use shared_x509::encode::pem;
 use shared_x509::identity::{self, IdentityError};
 use shared_x509::{AlternativeName, Certificate, SigningRequest};
 
 use super::roots::identifier_of;
 use super::{CLOCK_SKEW, Error, Settings};
-use crate::pki::{self, authority_key_identifier, draft, issue, key_pem, pem};
+use crate::pki::{self, authority_key_identifier, draft, issue, key_pem};
 
 /// The size limit of a signing request: far above one with hundreds of names.
 const REQUEST_BYTES_MAX: usize = 32 << 10;

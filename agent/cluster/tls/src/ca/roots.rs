@@ -13,6 +13,7 @@ use shared_api::encoding::Time;
 use shared_text::format::hex_with_colons;
 use shared_time::WallTime;
 use shared_x509::Certificate;
+use shared_x509::encode::pem;
 use shared_x509::identity::{self, IdentityError};
 use shared_x509::key::{self, KeyType};
 use uuid::Uuid;
@@ -20,7 +21,7 @@ use uuid::Uuid;
 use super::Error;
 use super::leaf_certificates::{Signer, backdated};
 use super::settings::{Settings, Source, normalize};
-use crate::pki::{self, authority_key_identifier, draft, issue, key_identifier, key_pem, pem};
+use crate::pki::{self, authority_key_identifier, draft, issue, key_identifier, key_pem};
 
 /// The most roots of a CA. Each rotation adds one, which stays for twice the lifetime of a leaf certificate.
 const ROOTS_MAX: usize = 64;

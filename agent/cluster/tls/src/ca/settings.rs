@@ -9,10 +9,10 @@ use shared_api::options::Options;
 use shared_go::duration::from_nanos;
 use shared_time::WallTime;
 use shared_x509::Certificate;
+use shared_x509::encode::pem;
 use shared_x509::identity::IdentityError;
 
 use super::{CLOCK_SKEW, Error};
-use crate::pki::pem;
 
 const HOUR: Duration = Duration::from_secs(3_600);
 const YEAR: Duration = HOUR.saturating_mul(365 * 24);

@@ -91,7 +91,7 @@ fn a_request_gets_no_name_of_a_server_and_no_foreign_identity() {
             vec![rcgen::SanType::URI(issued.agent_uri.clone().try_into().expect("ASCII")); count];
         params.serialize_request(&key).expect("a request").der().to_vec()
     };
-    let parse = |der: &[u8]| Request::parse(&pki::pem("CERTIFICATE REQUEST", der), "consul");
+    let parse = |der: &[u8]| Request::parse(&shared_x509::encode::pem("CERTIFICATE REQUEST", der), "consul");
     assert!([0, 2].iter().all(|count| matches!(parse(&with_uris(*count)), Err(Error::SpiffeId))));
     let mut forged = with_uris(1);
     *forged.last_mut().expect("a signature") ^= 1;

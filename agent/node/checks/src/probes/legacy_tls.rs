@@ -1,8 +1,6 @@
 //! TLS for HTTPS checks of old servers that rustls does not support: TLS 1.0 to 1.2 with RSA key exchange, CBC, 3DES or
 //! P-521. Consul can check such devices, which often cannot be updated.
 
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
 use rustls::CertificateError;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -42,8 +40,7 @@ impl LegacyTls {
         config.disable_x509_intent_verification()?.set_verify_host_callback(AnyHost)?;
         // Give s2n-tls the trusted roots too, because it hands out only certificate chains that it trusts itself.
         for certificate in trusted.iter().flatten() {
-            let text = BASE64_STANDARD.encode(certificate);
-            let pem = format!("-----BEGIN CERTIFICATE-----\n{text}\n-----END CERTIFICATE-----\n");
+            let pem = shared_x509::encode::pem("CERTIFICATE", certificate);
             // Certificates that s2n-tls cannot parse are not trusted.
             let _ = config.trust_pem(pem.as_bytes());
         }
