@@ -45,9 +45,8 @@ const CALLER: Caller<'_> = Caller { datacenter: "dc1", token: "secret" };
 
 fn recorded(all: &str, method: &str) -> Vec<u8> {
     let line = all.lines().find_map(|line| line.strip_prefix(method)?.strip_prefix(' '));
-    let digits = line.unwrap_or_else(|| panic!("{method} was not recorded")).as_bytes();
-    let byte = |pair: &[u8]| u8::from_str_radix(std::str::from_utf8(pair).expect("ASCII"), 16).expect("hexadecimal");
-    digits.chunks(2).map(byte).collect()
+    let digits = line.unwrap_or_else(|| panic!("{method} was not recorded"));
+    hex::decode(digits).expect("hexadecimal")
 }
 
 /// Checks that a genuine client sends every field of `own`, with the same type.

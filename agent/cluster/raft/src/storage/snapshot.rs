@@ -481,10 +481,6 @@ mod tests {
         assert_eq!(open(&disk, None).map(|(s, _)| text(&s)).expect("opens").as_deref(), Some("ten"));
     }
 
-    fn hex(file: &SnapshotFile) -> String {
-        file.read_chunk(0, usize::MAX).expect("read").iter().map(|b| format!("{b:02x}")).collect()
-    }
-
     #[test]
     fn the_bytes_of_a_snapshot_stay_readable() {
         let (snapshots, _) = open(&MemoryDisk::default(), None).expect("opens");
@@ -493,14 +489,14 @@ mod tests {
                       7805ad6d656d626572736869705f617482a47465726d00a5696e64657800aa6d656d6265727368697082a7636f6e66696773\
                       9191dc001000000000000000000000000000000001a570656572739183a26964dc0010000000000000000000000000000000\
                       01a46e616d65a36f6e65a761646472657373ad31302e302e302e313a38333030a961745f6d6963726f7303626f6479";
-        assert_eq!(hex(&snapshots.newest().expect("written")), tagged);
+        let written = snapshots.newest().expect("written").read_chunk(0, usize::MAX).expect("read");
+        assert_eq!(hex::encode(written), tagged);
         let positional = "71756f736e61700101000000607b5b313c000000000000000400000000000000\
                           0102050100000101000000000000000000000000000000010100000000000000000000000000000001036f6e650d\
                           31302e302e302e313a3833303006626f6479";
         for golden in [tagged, positional] {
-            let byte = |at| u8::from_str_radix(&golden[at..at + 2], 16).expect("hexadecimal");
             let disk = MemoryDisk::default();
-            let bytes = (0..golden.len()).step_by(2).map(byte).collect::<Vec<_>>();
+            let bytes = hex::decode(golden).expect("hexadecimal");
             disk.create(&name(meta(5).last.as_ref()), 0).expect("created").write_at(0, &bytes).expect("written");
             let (snapshots, _) = open(&disk, Some(5)).expect("opens");
             assert_eq!(text(&snapshots).as_deref(), Some("body"));

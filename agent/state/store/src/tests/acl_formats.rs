@@ -7,7 +7,7 @@ use super::super::command::{
     AclBuiltin, AclCommand, AclDraft, AclOutcome, AclPolicyFields, AclReference, AclRoleDraft, AclTokenDraft,
     AdoptedAcl, RestoreCommand, upper_case_spelling,
 };
-use super::formats::{check_golden, check_snapshot, hex};
+use super::formats::{check_golden, check_snapshot};
 use super::*;
 
 const ID: &str = "10abcd0000000000000000000000000007";
@@ -105,7 +105,7 @@ fn a_snapshot_of_the_third_format_loads() {
     ];
     let record = |record: &String| {
         let length = u32::try_from(record.len() / 2).expect("short");
-        hex(&length.to_le_bytes()) + record
+        hex::encode(length.to_le_bytes()) + record
     };
     let golden: String = records.iter().map(record).collect();
     check_snapshot(&replica.store, &format!("51525453544154450300{golden}"));

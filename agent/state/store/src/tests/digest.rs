@@ -2,7 +2,7 @@
 
 use uuid::Uuid;
 
-use super::formats::{hex, unhex};
+use super::formats::unhex;
 use super::*;
 use crate::command::RestoreCommand;
 use crate::query::KvEntry;
@@ -55,7 +55,7 @@ fn an_unfinished_restore_is_a_table_of_its_own() {
 fn a_state_keeps_its_digest_from_release_to_release() {
     let store = Store::load(&*unhex(include_str!("snapshot.hex"))).expect("loads");
     let golden = unhex(include_str!("digest.hex"));
-    assert_eq!(hex(&agent_codec::encode(&store.digest())), hex(&golden), "raise VERSION in digest.rs");
+    assert_eq!(hex::encode(agent_codec::encode(&store.digest())), hex::encode(golden), "raise VERSION in digest.rs");
 }
 
 #[test]

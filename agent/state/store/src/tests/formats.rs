@@ -15,14 +15,8 @@ use super::super::command::{
 use super::super::{LoadError, query};
 use super::*;
 
-pub(super) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|b| format!("{b:02x}")).collect()
-}
-
 pub(super) fn unhex(text: &str) -> Vec<u8> {
-    let digits: Vec<char> = text.chars().filter(|c| !c.is_whitespace()).collect();
-    let byte = |pair: &[char]| u8::from_str_radix(&pair.iter().collect::<String>(), 16).expect("hexadecimal");
-    digits.chunks(2).map(byte).collect()
+    hex::decode(text.replace(char::is_whitespace, "")).expect("hexadecimal")
 }
 
 /// `golden` is the command in the log of release 5711484.
@@ -328,7 +322,7 @@ fn tagged_commands_and_snapshots_have_these_bytes() {
     let golden = unhex(include_str!("snapshot.hex"));
     let mut bytes = Vec::new();
     second().dump(&mut bytes).expect("memory takes all");
-    assert_eq!(hex(&bytes), hex(&golden));
+    assert_eq!(hex::encode(bytes), hex::encode(golden));
     assert_eq!(Store::load(&*golden).expect("loads"), second());
 }
 

@@ -68,13 +68,8 @@ const TAGGED: [&str; 8] = [
 const HEAD: &str = "71756f7261746501010000004a699d1f0100175a040302010700000000000000001000000000000000000000000000000000\
                     0000000000000000000000000000";
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|b| format!("{b:02x}")).collect()
-}
-
-fn bytes(hex: &str) -> Vec<u8> {
-    let digit = |b: u8| char::from(b).to_digit(16).expect("hexadecimal") as u8;
-    hex.as_bytes().chunks(2).map(|pair| digit(pair[0]) << 4 | digit(pair[1])).collect()
+fn bytes(digits: &str) -> Vec<u8> {
+    hex::decode(digits).expect("hexadecimal")
 }
 
 fn vote() -> Vote {
@@ -123,14 +118,14 @@ fn written() -> Vec<String> {
         let mut bytes = Vec::new();
         let synced = head().base;
         frame::write(&mut chain, &Frame { kind, term, index, synced }, &payload(kind), &mut bytes);
-        out.push(hex(&bytes));
+        out.push(hex::encode(&bytes));
     }
     out
 }
 
 #[test]
 fn written_bytes_have_not_changed() {
-    assert_eq!(hex(&head().write()), HEAD);
+    assert_eq!(hex::encode(head().write()), HEAD);
     assert_eq!(written(), TAGGED);
 }
 
