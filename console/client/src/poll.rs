@@ -54,8 +54,8 @@ pub(crate) async fn follow(session: &AgentSession, first: FirstAnswers) -> Conne
         reason = leader(session) => reason,
         reason = members(session, &servers_changed) => reason,
         reason = registrations(session) => reason,
-        // Another datacenter is not read with `stale`, because Quorate agents up to 0.2.0 put only the addresses of
-        // remote servers in a stale answer.
+        // Another datacenter is not read with `stale`, because a Quorate agent puts only the addresses of remote
+        // servers in a stale answer.
         reason = raft_configuration(session, &servers_changed, !is_remote(session)) => reason,
         reason = raft_stats(session) => reason,
         reason = common(session, AgentKind::HashiCorp) => reason,
