@@ -8,7 +8,7 @@ use std::net::IpAddr;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use shared_go::network::Network;
+use ipnet::IpNet;
 use shared_go::os;
 use shared_go::url::split_port;
 use tokio::io::{AsyncWriteExt, BufReader};
@@ -115,8 +115,8 @@ fn covers(entry: &str, host: &str, port: Option<&str>) -> bool {
     if entry == "*" {
         return true;
     }
-    if let Some(network) = Network::parse(entry) {
-        return ip(host).is_some_and(|ip| network.contains(ip));
+    if let Ok(network) = entry.parse::<IpNet>() {
+        return ip(host).is_some_and(|ip| network.contains(&ip));
     }
     let (name, only_port) = host_and_port(entry);
     let covers_port = only_port.is_none() || only_port == port;
