@@ -37,6 +37,7 @@ mod random_plans;
 mod recording;
 mod rehearsal;
 mod return_to_cluster;
+mod simulated_verb;
 mod tables;
 mod tasks;
 mod tutorial;

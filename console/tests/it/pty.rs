@@ -5,12 +5,14 @@ use std::process::{Command, Stdio};
 use std::sync::Mutex;
 use std::time::Duration;
 
+use agent_simulator::is_simulated;
 use portable_pty::{CommandBuilder, PtySize, native_pty_system};
 use rustix::process::Signal;
 
 use crate::every_key::press_every_key;
 use crate::fake_agent::{FakeAgent, hashicorp, status};
 use crate::pseudo_terminal::{Console, Launch, PATIENCE, PROGRAM, console, eventually};
+use crate::simulated_verb;
 
 #[test]
 fn keys_do_what_the_help_says() {
@@ -344,8 +346,12 @@ fn terminal_without_a_size_gets_80x24() {
     assert_eq!(console.wait_for_exit(), 0);
 }
 
-/// Runs the program without a terminal; its exit code and output.
+/// Runs the program without a terminal; its exit code and output. In a simulation, the process is simulated too.
 pub(crate) fn run_without_terminal(environment: &[(&str, &str)], arguments: &[&str]) -> (Option<i32>, String) {
+    if is_simulated() {
+        let (code, text) = simulated_verb::run(environment, arguments);
+        return (Some(code.into()), text);
+    }
     let mut command = Command::new(PROGRAM);
     command.args(arguments).env_clear().envs(environment.iter().copied()).stdin(Stdio::null());
     let output = command.output().expect("it runs");

@@ -1,16 +1,14 @@
 //! Runs each verb of the console as a simulated process, and searches what it prints and the files that it writes.
 
-use std::fs::{self, File};
-use std::panic;
-use std::path::Path;
+use std::fs;
 
 use agent_launcher::scratch;
-use agent_simulator::{Exit, Process, Stdio};
 use console_verbs::cli::{self, Verb};
 
 use super::cluster::Cluster;
 use super::responses::Response;
 use crate::leaks::files;
+use crate::simulated_verb;
 
 /// The verbs that also show the agent's log or conditions.
 const WITH_LOG: [&str; 3] = ["doctor", "events", "report"];
@@ -66,16 +64,6 @@ fn arguments(verb: &Verb, directory: &str, accessor: &str) -> Option<String> {
 
 /// Returns both outputs of a verb.
 fn run(line: &str, environment: &[(&str, &str)]) -> String {
-    let file = tempfile::NamedTempFile::new().expect("a file");
-    let open = |path: &Path| File::options().append(true).open(path).ok();
-    let stdio = Stdio { input: None, output: open(file.path()), error: open(file.path()) };
-    let words = line.split_whitespace().map(Into::into).collect();
-    // The console replaces the panic hook, which all simulated processes share.
-    let hook = panic::take_hook();
-    let main = move || u8::from(cli::main(words, None) != std::process::ExitCode::SUCCESS);
-    let exit = Process::spawn(environment, stdio, main).wait();
-    panic::set_hook(hook);
-    let text = fs::read_to_string(file.path()).expect("its output");
-    assert!(matches!(exit, Exit::Code(0 | 1)), "console {line}: {text}");
+    let (_, text) = simulated_verb::run(environment, &Vec::from_iter(line.split_whitespace()));
     text
 }
