@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use agent_simulator::simulate;
+use console_platform::executor::Executor;
 use console_ui::connection::{ConnectionError, ConnectionState, Listing};
 use console_ui::polled::Polled;
 use serde_json::json;
@@ -27,6 +29,7 @@ fn rejecting(request: &Request, text: &str, has_stream: bool) -> Reply {
 
 #[test]
 fn scripts_get_the_words_of_the_agent_for_an_unknown_token() {
+    simulate!();
     for (text, has_stream) in [(UNKNOWN_TOKEN[0], true), (UNKNOWN_TOKEN[0], false), (UNKNOWN_TOKEN[1], false)] {
         let fake = FakeAgent::new(move |request| rejecting(request, text, has_stream));
         for verb in ["members", "raft", "services", "elections", "events", "status", "discover", "impact srv-1"] {
@@ -37,17 +40,20 @@ fn scripts_get_the_words_of_the_agent_for_an_unknown_token() {
     }
 }
 
-#[tokio::test]
-async fn token_that_is_deleted_meanwhile_ends_the_connection() {
-    let is_deleted = Arc::new(AtomicBool::new(false));
-    let flag = is_deleted.clone();
-    let fake = FakeAgent::new(move |request| {
-        if flag.load(Ordering::Relaxed) { rejecting(request, UNKNOWN_TOKEN[1], false) } else { hashicorp(request) }
+#[test]
+fn token_that_is_deleted_meanwhile_ends_the_connection() {
+    simulate!();
+    Executor::new().expect("a runtime").block_on(async {
+        let is_deleted = Arc::new(AtomicBool::new(false));
+        let flag = is_deleted.clone();
+        let fake = FakeAgent::new(move |request| {
+            if flag.load(Ordering::Relaxed) { rejecting(request, UNKNOWN_TOKEN[1], false) } else { hashicorp(request) }
+        });
+        let mut client = TestClient::new(&[&fake.address]);
+        client.wait_for_link("a connection", |state| matches!(state, ConnectionState::Live { .. })).await;
+        is_deleted.store(true, Ordering::Relaxed);
+        assert_eq!(client.wait_for_lost().await.1, ConnectionError::UnknownToken(UNKNOWN_TOKEN[1].into()));
     });
-    let mut client = TestClient::new(&[&fake.address]);
-    client.wait_for_link("a connection", |state| matches!(state, ConnectionState::Live { .. })).await;
-    is_deleted.store(true, Ordering::Relaxed);
-    assert_eq!(client.wait_for_lost().await.1, ConnectionError::UnknownToken(UNKNOWN_TOKEN[1].into()));
 }
 
 /// Adds Consul's header for hidden rows to the responses of one path.
@@ -62,6 +68,7 @@ fn filtering(request: &Request, path: &str) -> Reply {
 
 #[test]
 fn scripts_are_told_of_hidden_rows() {
+    simulate!();
     for (verb, path, is_told) in [
         ("members", "/v1/agent/members", true),
         ("members", "/v1/catalog/services", false),
@@ -75,17 +82,20 @@ fn scripts_are_told_of_hidden_rows() {
     }
 }
 
-#[tokio::test]
-async fn hidden_rows_are_reported_until_the_header_is_gone() {
-    let path = Arc::new(std::sync::Mutex::new("/v1/agent/members"));
-    let filtered = path.clone();
-    let fake = FakeAgent::new(move |request| filtering(request, &filtered.lock().expect("no thread panicked")));
-    let mut client = TestClient::new(&[&fake.address]);
-    for is_filtered in [true, false] {
-        let expected = Polled::FilteredByAcls { list: Listing::Members, is_filtered };
-        client.wait_for_polled("the header's change", |polled| (*polled == expected).then_some(())).await;
-        *path.lock().expect("no thread panicked") = "";
-    }
+#[test]
+fn hidden_rows_are_reported_until_the_header_is_gone() {
+    simulate!();
+    Executor::new().expect("a runtime").block_on(async {
+        let path = Arc::new(std::sync::Mutex::new("/v1/agent/members"));
+        let filtered = path.clone();
+        let fake = FakeAgent::new(move |request| filtering(request, &filtered.lock().expect("no thread panicked")));
+        let mut client = TestClient::new(&[&fake.address]);
+        for is_filtered in [true, false] {
+            let expected = Polled::FilteredByAcls { list: Listing::Members, is_filtered };
+            client.wait_for_polled("the header's change", |polled| (*polled == expected).then_some(())).await;
+            *path.lock().expect("no thread panicked") = "";
+        }
+    });
 }
 
 #[test]
