@@ -3,6 +3,8 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
+use agent_simulator::simulate;
+use console_platform::executor::Executor;
 use console_ui::change_request::Response;
 use console_ui::connection::{AgentId, Destination, Route};
 use console_ui::msg::{Effect, Msg, Source};
@@ -56,106 +58,120 @@ fn balancer(nodes: &'static [&str], agents: Agents) -> (FakeAgent, Arc<Mutex<Vec
     (fake, left)
 }
 
-#[tokio::test]
-async fn a_leave_arrives_at_its_node_or_nowhere() {
-    for (nodes, agents, refusal) in [
-        (&NODES[..], Agents::Quorate, None),
-        (&NODES[1..2], Agents::Direct, None),
-        (&NODES[..], Agents::HashiCorp, Some("proxy")),
-        // A balancer with one active agent cannot be told from a tunnel.
-        (&NODES[1..2], Agents::HashiCorp, Some("proxy")),
-        (&NODES[..1], Agents::Quorate, Some("is not the agent of srv-2")),
-    ] {
-        let (fake, left) = balancer(nodes, agents);
-        let in_use = FakeAgent::new(hashicorp);
-        let mut client = TestClient::new(&[&in_use.address]);
-        let to = Destination { agent: AgentId(0), address: Some(fake.address.clone()) };
-        let request = ChangeRequest::Leave { lose_quorum: false };
-        client.client.perform(Effect::Send { id: 0, to, node: Some("srv-2".into()), request });
-        let answered = |msg: &Msg| if let Msg::Answered { response, .. } = msg { Some(response.clone()) } else { None };
-        let response = client.wait_for("the response", answered).await;
-        let left = left.lock().expect("no thread panicked").clone();
-        match refusal {
-            None => assert_eq!(left, ["srv-2"], "{response:?}"),
-            Some(text) => {
-                assert!(matches!(&response, Response::NotSent(why) if why.contains(text)), "{response:?}");
-                assert!(left.is_empty(), "{left:?}");
+#[test]
+fn a_leave_arrives_at_its_node_or_nowhere() {
+    simulate!();
+    Executor::new().expect("a runtime").block_on(async {
+        for (nodes, agents, refusal) in [
+            (&NODES[..], Agents::Quorate, None),
+            (&NODES[1..2], Agents::Direct, None),
+            (&NODES[..], Agents::HashiCorp, Some("proxy")),
+            // A balancer with one active agent cannot be told from a tunnel.
+            (&NODES[1..2], Agents::HashiCorp, Some("proxy")),
+            (&NODES[..1], Agents::Quorate, Some("is not the agent of srv-2")),
+        ] {
+            let (fake, left) = balancer(nodes, agents);
+            let in_use = FakeAgent::new(hashicorp);
+            let mut client = TestClient::new(&[&in_use.address]);
+            let to = Destination { agent: AgentId(0), address: Some(fake.address.clone()) };
+            let request = ChangeRequest::Leave { lose_quorum: false };
+            client.client.perform(Effect::Send { id: 0, to, node: Some("srv-2".into()), request });
+            let answered =
+                |msg: &Msg| if let Msg::Answered { response, .. } = msg { Some(response.clone()) } else { None };
+            let response = client.wait_for("the response", answered).await;
+            let left = left.lock().expect("no thread panicked").clone();
+            match refusal {
+                None => assert_eq!(left, ["srv-2"], "{response:?}"),
+                Some(text) => {
+                    assert!(matches!(&response, Response::NotSent(why) if why.contains(text)), "{response:?}");
+                    assert!(left.is_empty(), "{left:?}");
+                }
             }
         }
-    }
+    });
 }
 
-#[tokio::test]
-async fn a_search_ends_at_the_first_way_that_leads_to_its_node() {
-    let (other, _) = balancer(&NODES[..1], Agents::Direct);
-    let (tunnel, _) = balancer(&NODES[1..2], Agents::HashiCorp);
-    let (own, _) = balancer(&NODES[1..2], Agents::Direct);
-    let ways = [&other, &tunnel, &own].map(|fake| Way { address: fake.address.clone(), is_accepted: true });
-    let mut client = TestClient::new(&[&other.address]);
-    let mut search = async |purpose, datacenter: &str| {
-        let datacenter = Some(datacenter.to_owned());
-        let target = NodeAgent {
+#[test]
+fn a_search_ends_at_the_first_way_that_leads_to_its_node() {
+    simulate!();
+    Executor::new().expect("a runtime").block_on(async {
+        let (other, _) = balancer(&NODES[..1], Agents::Direct);
+        let (tunnel, _) = balancer(&NODES[1..2], Agents::HashiCorp);
+        let (own, _) = balancer(&NODES[1..2], Agents::Direct);
+        let ways = [&other, &tunnel, &own].map(|fake| Way { address: fake.address.clone(), is_accepted: true });
+        let mut client = TestClient::new(&[&other.address]);
+        let mut search = async |purpose, datacenter: &str| {
+            let datacenter = Some(datacenter.to_owned());
+            let target = NodeAgent {
+                like: AgentId(0),
+                node: "srv-2".into(),
+                datacenter,
+                purpose,
+                ways: ways.to_vec(),
+                accepts_proof: false,
+            };
+            client.client.perform(Effect::Reach(vec![target]));
+            let reached = |msg: &Msg| if let Msg::Reached { result, .. } = msg { Some(result.clone()) } else { None };
+            client.wait_for("the result", reached).await
+        };
+        assert_eq!(search(Purpose::Change, "dc1").await, Ok(own.address.clone()));
+        assert_eq!(search(Purpose::Read, "dc1").await, Ok(tunnel.address.clone()));
+        let attempts = search(Purpose::Change, "far").await.expect_err("the name is taken in both datacenters");
+        let errors: Vec<WayError> = attempts.into_iter().map(|attempt| attempt.error).collect();
+        assert_eq!(
+            errors,
+            [WayError::OtherAgent("srv-1".into()), WayError::Proxy, WayError::OtherAgent("srv-2.dc1".into())]
+        );
+    });
+}
+
+#[test]
+fn behind_a_balancer_a_raft_state_is_attributed_to_its_node_and_no_log_is_read() {
+    simulate!();
+    Executor::new().expect("a runtime").block_on(async {
+        let (fake, _) = balancer(&NODES, Agents::HashiCorp);
+        let mut client = TestClient::new(&[&fake.address]);
+        client.wait_for_denied(Source::Monitor).await;
+        let address = format!("{}#srv-3", fake.address);
+        client.client.perform(Effect::Connect {
+            agent: AgentId(1),
             like: AgentId(0),
-            node: "srv-2".into(),
-            datacenter,
-            purpose,
-            ways: ways.to_vec(),
-            accepts_proof: false,
-        };
-        client.client.perform(Effect::Reach(vec![target]));
-        let reached = |msg: &Msg| if let Msg::Reached { result, .. } = msg { Some(result.clone()) } else { None };
-        client.wait_for("the result", reached).await
-    };
-    assert_eq!(search(Purpose::Change, "dc1").await, Ok(own.address.clone()));
-    assert_eq!(search(Purpose::Read, "dc1").await, Ok(tunnel.address.clone()));
-    let attempts = search(Purpose::Change, "far").await.expect_err("the name is taken in both datacenters");
-    let errors: Vec<WayError> = attempts.into_iter().map(|attempt| attempt.error).collect();
-    assert_eq!(
-        errors,
-        [WayError::OtherAgent("srv-1".into()), WayError::Proxy, WayError::OtherAgent("srv-2.dc1".into())]
-    );
+            address,
+            with_token: false,
+            proven_name: None,
+        });
+        for _ in 0..3 {
+            let stats = |msg: &Msg| match msg {
+                Msg::Polled { agent, polled: Polled::Stats(stats), .. } => Some((*agent, stats["term"].clone())),
+                _ => None,
+            };
+            assert_eq!(client.wait_for("a Raft state", stats).await, (AgentId(1), "srv-3".to_owned()));
+        }
+        assert_eq!(fake.request_count("/v1/agent/monitor"), 0);
+    });
 }
 
-#[tokio::test]
-async fn behind_a_balancer_a_raft_state_is_attributed_to_its_node_and_no_log_is_read() {
-    let (fake, _) = balancer(&NODES, Agents::HashiCorp);
-    let mut client = TestClient::new(&[&fake.address]);
-    client.wait_for_denied(Source::Monitor).await;
-    let address = format!("{}#srv-3", fake.address);
-    client.client.perform(Effect::Connect {
-        agent: AgentId(1),
-        like: AgentId(0),
-        address,
-        with_token: false,
-        proven_name: None,
+#[test]
+fn a_proxy_that_fails_over_is_a_balancer_from_then_on() {
+    simulate!();
+    Executor::new().expect("a runtime").block_on(async {
+        let has_failed_over = Arc::new(AtomicBool::new(false));
+        let flag = has_failed_over.clone();
+        let fake = FakeAgent::new(move |request| match request.path() {
+            "/v1/agent/self" => agent_self(NODES[usize::from(flag.load(Ordering::Relaxed))], "2", LISTENER),
+            _ => hashicorp(request),
+        });
+        let mut client = TestClient::new(&[&fake.address]);
+        let route = |msg: &Msg| if let Msg::Route { route, .. } = msg { Some(route.clone()) } else { None };
+        assert_eq!(client.wait_for("the route", route).await, Route::Proxy);
+        has_failed_over.store(true, Ordering::Relaxed);
+        assert_eq!(client.wait_for("the route", route).await, Route::Balancer(["srv-1".into(), "srv-2".into()].into()));
     });
-    for _ in 0..3 {
-        let stats = |msg: &Msg| match msg {
-            Msg::Polled { agent, polled: Polled::Stats(stats), .. } => Some((*agent, stats["term"].clone())),
-            _ => None,
-        };
-        assert_eq!(client.wait_for("a Raft state", stats).await, (AgentId(1), "srv-3".to_owned()));
-    }
-    assert_eq!(fake.request_count("/v1/agent/monitor"), 0);
-}
-
-#[tokio::test]
-async fn a_proxy_that_fails_over_is_a_balancer_from_then_on() {
-    let has_failed_over = Arc::new(AtomicBool::new(false));
-    let flag = has_failed_over.clone();
-    let fake = FakeAgent::new(move |request| match request.path() {
-        "/v1/agent/self" => agent_self(NODES[usize::from(flag.load(Ordering::Relaxed))], "2", LISTENER),
-        _ => hashicorp(request),
-    });
-    let mut client = TestClient::new(&[&fake.address]);
-    let route = |msg: &Msg| if let Msg::Route { route, .. } = msg { Some(route.clone()) } else { None };
-    assert_eq!(client.wait_for("the route", route).await, Route::Proxy);
-    has_failed_over.store(true, Ordering::Relaxed);
-    assert_eq!(client.wait_for("the route", route).await, Route::Balancer(["srv-1".into(), "srv-2".into()].into()));
 }
 
 #[test]
 fn status_outlasts_a_balancer_that_has_not_noticed_a_dead_agent_yet() {
+    simulate!();
     let has_noticed = AtomicBool::new(false);
     let fake = FakeAgent::new(move |request| match request.path() {
         "/v1/agent/events" if !has_noticed.swap(true, Ordering::Relaxed) => status(503, "<html>"),
