@@ -2,6 +2,8 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use agent_simulator::simulate;
+use console_platform::executor::Executor;
 use console_ui::msg::{CatalogWatch, Effect};
 use console_ui::polled::Polled;
 use console_ui::subjects::changes::kind::CHANGES;
@@ -13,36 +15,40 @@ use crate::fake_agent::{FakeAgent, Reply, TestClient, hashicorp, json, status};
 use crate::pseudo_terminal::eventually;
 use crate::tasks::confirm;
 
-#[tokio::test]
-async fn the_changes_of_hashicorps_servers_are_derived_from_their_lists() {
-    static IS_WRITTEN: AtomicBool = AtomicBool::new(false);
-    const ROUNDS_MAX: usize = 60;
-    let fake = FakeAgent::new(|request| {
-        let later = |body: &str| Reply::Full(200, "x-consul-index: 9\r\n", body.to_owned());
-        match request.path() {
-            "/v1/kv/" if !IS_WRITTEN.load(Ordering::Relaxed) => json(r#"["gone", "updated"]"#),
-            "/v1/kv/" if request.target.contains("recurse") => later(r#"[{"Key": "updated", "ModifyIndex": 8}]"#),
-            "/v1/kv/" => later(r#"["updated"]"#),
-            "/v1/acl/tokens" => status(403, "Permission denied"),
-            "/v1/acl/policies" | "/v1/acl/roles" | "/v1/internal/ui/nodes" => json("[]"),
-            _ => hashicorp(request),
+#[test]
+fn the_changes_of_hashicorps_servers_are_derived_from_their_lists() {
+    simulate!();
+    Executor::new().expect("a runtime").block_on(async {
+        static IS_WRITTEN: AtomicBool = AtomicBool::new(false);
+        const ROUNDS_MAX: usize = 60;
+        let fake = FakeAgent::new(|request| {
+            let later = |body: &str| Reply::Full(200, "x-consul-index: 9\r\n", body.to_owned());
+            match request.path() {
+                "/v1/kv/" if !IS_WRITTEN.load(Ordering::Relaxed) => json(r#"["gone", "updated"]"#),
+                "/v1/kv/" if request.target.contains("recurse") => later(r#"[{"Key": "updated", "ModifyIndex": 8}]"#),
+                "/v1/kv/" => later(r#"["updated"]"#),
+                "/v1/acl/tokens" => status(403, "Permission denied"),
+                "/v1/acl/policies" | "/v1/acl/roles" | "/v1/internal/ui/nodes" => json("[]"),
+                _ => hashicorp(request),
+            }
+        });
+        let mut client = TestClient::new(&[&fake.address]);
+        client.client.perform(Effect::Watch(CatalogWatch { lists: vec![&CHANGES], ..CatalogWatch::default() }));
+        let mut found = Vec::new();
+        for _ in 0..ROUNDS_MAX {
+            let pick = |polled: &Polled| if let Polled::Changes(report) = polled { Some(report.clone()) } else { None };
+            let report = client.wait_for_polled("a report", pick).await;
+            assert_eq!(report.origin, Origin::Comparison { unobserved: vec![Subject::Tokens] });
+            IS_WRITTEN.store(true, Ordering::Relaxed);
+            found
+                .extend(report.recent.changes.iter().map(|change| format!("{:?} {}", change.action, change.object.id)));
+            if !found.is_empty() {
+                break;
+            }
         }
+        assert_eq!(found, ["Deleted gone", "Written updated"]);
+        assert_eq!(fake.request_count("/v1/acl/tokens"), 1, "a refused list is not read in each round");
     });
-    let mut client = TestClient::new(&[&fake.address]);
-    client.client.perform(Effect::Watch(CatalogWatch { lists: vec![&CHANGES], ..CatalogWatch::default() }));
-    let mut found = Vec::new();
-    for _ in 0..ROUNDS_MAX {
-        let pick = |polled: &Polled| if let Polled::Changes(report) = polled { Some(report.clone()) } else { None };
-        let report = client.wait_for_polled("a report", pick).await;
-        assert_eq!(report.origin, Origin::Comparison { unobserved: vec![Subject::Tokens] });
-        IS_WRITTEN.store(true, Ordering::Relaxed);
-        found.extend(report.recent.changes.iter().map(|change| format!("{:?} {}", change.action, change.object.id)));
-        if !found.is_empty() {
-            break;
-        }
-    }
-    assert_eq!(found, ["Deleted gone", "Written updated"]);
-    assert_eq!(fake.request_count("/v1/acl/tokens"), 1, "a refused list is not read in each round");
 }
 
 #[test]
