@@ -1,5 +1,6 @@
 //! The verbs `doctor`, `wait`, `why` and `report`: their output and their exit codes.
 
+use agent_simulator::simulate;
 use serde_json::{Value, json};
 
 use crate::dev_agent::{DevAgent, TOKEN};
@@ -18,6 +19,7 @@ fn find<'a>(findings: &'a [Value], id: &str) -> &'a Value {
 
 #[test]
 fn a_healthy_agent_gets_advice_at_most() {
+    simulate!();
     let agent = DevAgent::start(&format!(r#"acl {{ tokens {{ agent = "{TOKEN}" }} }}"#));
     let (code, findings) = findings(agent.run(&["doctor", "--json"]));
     let problems: Vec<&Value> = findings.iter().filter(|it| it["severity"] != "advice").collect();
@@ -31,6 +33,7 @@ fn a_healthy_agent_gets_advice_at_most() {
 
 #[test]
 fn a_registration_that_acls_block_is_a_warning() {
+    simulate!();
     let agent = DevAgent::start(r#"services { name = "web" }"#);
     let (code, findings) = findings(agent.run(&["doctor", "--json"]));
     let finding = find(&findings, "service-not-synced");
@@ -40,6 +43,7 @@ fn a_registration_that_acls_block_is_a_warning() {
 
 #[test]
 fn a_service_that_has_lost_its_last_passing_instance_is_one_warning() {
+    simulate!();
     let agent = DevAgent::start("");
     let register = |instance: Value| agent.put("agent/service/register", &instance.to_string());
     for id in ["web-1", "web-2"] {
@@ -62,6 +66,7 @@ fn a_service_that_has_lost_its_last_passing_instance_is_one_warning() {
 
 #[test]
 fn a_lost_lock_and_a_deregistered_service_are_named_afterwards() {
+    simulate!();
     let agent = DevAgent::start(&format!(r#"acl {{ tokens {{ agent = "{TOKEN}" }} }}"#));
     agent.put("agent/service/register", r#"{"Name": "db", "Check": {"TTL": "1h", "Status": "passing"}}"#);
     let session = agent.put("session/create", r#"{"Name": "pg", "Checks": ["service:db"]}"#);
@@ -74,6 +79,7 @@ fn a_lost_lock_and_a_deregistered_service_are_named_afterwards() {
 
 #[test]
 fn conditions_without_a_rule_of_their_own_are_named() {
+    simulate!();
     let agent = DevAgent::start(&format!(r#"acl {{ tokens {{ agent = "{TOKEN}", dns = "{TOKEN}" }} }}"#));
     agent.put("agent/service/register", r#"{"Name": "go.micro.auth"}"#);
     agent.put("agent/service/register", r#"{"Name": "slow", "Check": {"TTL": "1h", "Status": "warning"}}"#);
@@ -92,6 +98,7 @@ fn conditions_without_a_rule_of_their_own_are_named() {
 
 #[test]
 fn top_names_the_key_of_a_writer_and_no_secret() {
+    simulate!();
     let agent = DevAgent::start("");
     for _ in 0..200 {
         agent.put("kv/app/state", "1");
@@ -102,6 +109,7 @@ fn top_names_the_key_of_a_writer_and_no_secret() {
 
 #[test]
 fn an_agent_that_refuses_the_doctor_at_its_connection_limit_is_a_finding() {
+    simulate!();
     let agent = DevAgent::start("limits { http_max_conns_per_client = 20 }");
     let _held: Vec<_> = (0..40).map(|_| std::net::TcpStream::connect(&agent.address).expect("connected")).collect();
     let (code, findings) = findings(agent.run(&["doctor", "--json"]));
@@ -110,6 +118,7 @@ fn an_agent_that_refuses_the_doctor_at_its_connection_limit_is_a_finding() {
 
 #[test]
 fn what_the_token_hides_is_listed_as_not_checked() {
+    simulate!();
     let agent = DevAgent::start("");
     let (_, findings) = findings(run_without_terminal(&[], &["doctor", "--json", "--addr", &agent.address]));
     assert!(findings.iter().any(|it| it["evidence"] == "ACLs hide them"), "{findings:#?}");
@@ -118,6 +127,7 @@ fn what_the_token_hides_is_listed_as_not_checked() {
 
 #[test]
 fn a_weak_token_leads_the_report_and_leaves_no_finding_behind() {
+    simulate!();
     let agent = DevAgent::start(&format!(r#"acl {{ tokens {{ agent = "{TOKEN}" }} }}"#));
     agent.put("acl/policy", r#"{"Name": "nodes", "Rules": "node_prefix \"\" { policy = \"read\" }"}"#);
     agent.put("acl/token/00000000-0000-0000-0000-000000000002", r#"{"Policies": [{"Name": "nodes"}]}"#);
@@ -129,6 +139,7 @@ fn a_weak_token_leads_the_report_and_leaves_no_finding_behind() {
 
 #[test]
 fn a_failed_server_is_named_and_an_absent_agent_is_an_error() {
+    simulate!();
     let fake = FakeAgent::new(cluster);
     let (code, findings) = findings(run_without_terminal(&[], &["doctor", "--json", "--addr", &fake.address]));
     assert_eq!((code, &find(&findings, "server-unreachable")["subject"]), (Some(2), &json!("srv-3")));
@@ -138,6 +149,7 @@ fn a_failed_server_is_named_and_an_absent_agent_is_an_error() {
 
 #[test]
 fn wait_ends_when_its_condition_holds_or_at_its_timeout() {
+    simulate!();
     let agent = DevAgent::start("");
     agent.put("agent/service/register", r#"{"Name": "web"}"#);
     assert_eq!(agent.run(&["wait", "--leader", "--service", "web"]).0, Some(0));
@@ -151,6 +163,7 @@ fn wait_ends_when_its_condition_holds_or_at_its_timeout() {
 
 #[test]
 fn why_agrees_with_the_agent_and_lists_have_no_secret() {
+    simulate!();
     let agent = DevAgent::start("");
     agent.put("acl/policy", r#"{"Name": "app", "Rules": "key_prefix \"app/\" { policy = \"read\" }"}"#);
     agent.put("acl/role", r#"{"Name": "reader", "Policies": [{"Name": "app"}]}"#);
@@ -176,6 +189,7 @@ fn why_agrees_with_the_agent_and_lists_have_no_secret() {
 
 #[test]
 fn a_report_is_one_file_in_which_texts_stay_text() {
+    simulate!();
     let agent = DevAgent::start("");
     let check = json!({"Node": "db", "Address": "127.0.0.1", "Check": {"Name": "disk", "Status": "critical", "Output": format!("<script src=x> {TOKEN}")}});
     agent.put("catalog/register", &check.to_string());
@@ -207,6 +221,7 @@ fn the_screen_of_the_doctor_leads_to_the_subject_of_a_finding() {
 
 #[test]
 fn a_node_without_an_agent_is_no_orphan_while_it_has_a_session() {
+    simulate!();
     let agent = DevAgent::start("");
     for node in ["litefs", "ghost"] {
         agent.put("catalog/register", &json!({ "Node": node, "Address": "127.0.0.1" }).to_string());
