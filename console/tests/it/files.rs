@@ -1,9 +1,10 @@
-//! `console export`, `console plan` and `console apply` on real agents.
+//! `console export`, `console plan` and `console apply` on whole agents.
 
 use std::fs;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
+use agent_simulator::simulate;
 use console_directory::declaration::Declaration;
 use console_directory::proposal::Proposal;
 use console_directory::scope::Scope;
@@ -52,6 +53,7 @@ pub(crate) fn write(root: &Path, path: &str, content: &str) {
 
 #[test]
 fn a_directory_is_exported_edited_and_applied_also_to_an_empty_cluster() {
+    simulate!();
     let agent = DevAgent::start(r#"datacenter = "fra""#);
     let root = root(&agent);
     let set = |key| json!({"KV": {"Verb": "set", "Key": key, "Value": "/wA=", "Flags": 5}});
@@ -124,6 +126,7 @@ fn a_change_by_somebody_else_stops_the_plan() {
 
 #[test]
 fn a_policy_is_compared_just_before_its_write_or_deletion() {
+    simulate!();
     let agent = DevAgent::start("");
     let root = root(&agent);
     let policy = put(&agent, "acl/policy", &json!({"Name": "web"}));
@@ -152,6 +155,7 @@ fn a_policy_is_compared_just_before_its_write_or_deletion() {
 
 #[test]
 fn a_token_that_loses_its_access_is_warned_and_loses_it_last() {
+    simulate!();
     let agent = DevAgent::start("");
     let root = root(&agent);
     let own = token(&agent, "admin", "acl = \"write\"\nkey_prefix \"\" { policy = \"write\" }");
@@ -166,6 +170,7 @@ fn a_token_that_loses_its_access_is_warned_and_loses_it_last() {
 
 #[test]
 fn a_token_that_reads_a_part_misleads_neither_export_nor_prune() {
+    simulate!();
     let agent = DevAgent::start("");
     let root = root(&agent);
     agent.put("kv/app/url", "x");
@@ -195,6 +200,7 @@ fn a_token_that_reads_a_part_misleads_neither_export_nor_prune() {
 
 #[test]
 fn a_renamed_policy_names_its_losers_and_a_refused_value_its_file() {
+    simulate!();
     let agent = DevAgent::start("");
     let root = root(&agent);
     token(&agent, "web", "");
@@ -220,6 +226,7 @@ fn a_renamed_policy_names_its_losers_and_a_refused_value_its_file() {
 
 #[test]
 fn the_file_of_kv_export_is_pruned_only_in_a_named_folder() {
+    simulate!();
     let agent = DevAgent::start("");
     let file = agent.directory.path().join("keys.json");
     fs::write(&file, r#"[{"key": "app/url", "flags": 3, "value": "bmV3"}]"#).expect("written");
@@ -236,6 +243,7 @@ fn the_file_of_kv_export_is_pruned_only_in_a_named_folder() {
 
 #[test]
 fn the_id_covers_what_the_plan_shows_and_no_secret() {
+    simulate!();
     let agent = DevAgent::start("");
     let root = root(&agent);
     agent.put("kv/app/settings", "threads: 16\npassword: abc\n");
@@ -255,6 +263,7 @@ fn the_id_covers_what_the_plan_shows_and_no_secret() {
 
 #[test]
 fn a_plain_tree_is_applied_to_a_folder_and_strict_stops_at_a_warning() {
+    simulate!();
     let agent = DevAgent::start("");
     let root = root(&agent);
     agent.put("kv/prod/pool", "40");
@@ -274,6 +283,7 @@ fn a_plain_tree_is_applied_to_a_folder_and_strict_stops_at_a_warning() {
 
 #[test]
 fn a_rate_limit_only_slows_an_export() {
+    simulate!();
     let agent = DevAgent::start(r#"limits { request_limits { mode = "enforcing" read_rate = 5 write_rate = 1000 } }"#);
     for number in 0..60 {
         put(&agent, "acl/policy", &json!({"Name": format!("team-{number}")}));
