@@ -6,6 +6,7 @@ use std::ops::ControlFlow;
 use std::path::Path;
 use std::process::Command;
 
+use agent_simulator::simulate;
 use console_client::plan::keys;
 use console_directory::declaration::Declaration;
 use console_directory::proposal::Proposal;
@@ -106,6 +107,7 @@ fn export_edit_and_apply(agent: &DevAgent, seed: u64) -> bool {
 
 #[test]
 fn an_apply_changes_what_its_plan_shows_and_nothing_outside_its_claim() {
+    simulate!();
     let agent = DevAgent::start("");
     let applied = (0..SEEDS).filter(|seed| export_edit_and_apply(&agent, *seed)).count();
     assert!(applied >= 15, "only {applied} plans had an effect");
