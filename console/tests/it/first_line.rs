@@ -1,5 +1,6 @@
 //! The verdict of `status`, which must agree with the first line of the screen.
 
+use agent_simulator::simulate;
 use console_client::headless::Target;
 use console_fixture::IDS;
 use console_ui::model::discovery::Discover;
@@ -29,6 +30,7 @@ fn two_servers(request: &Request) -> Reply {
 
 #[test]
 fn status_of_two_servers_that_may_lose_none_is_degraded() {
+    simulate!();
     let fake = FakeAgent::new(two_servers);
     let agent = Settings { address: fake.address.clone(), ..Settings::default() };
     let report = console_verbs::status::report(&Target { agents: vec![agent], discover: Discover::Off }, false)
