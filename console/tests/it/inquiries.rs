@@ -1,5 +1,6 @@
-//! The questions and the effects of actions, against a real agent.
+//! The questions and the effects of actions, against a whole agent.
 
+use agent_simulator::simulate;
 use console_client::Contexts;
 use console_client::inquiry::{self, dependents, service_impact};
 use serde_json::{Value, json};
@@ -61,6 +62,7 @@ fn register(agent: &DevAgent, number: u8, check: &str, status: &str) {
 
 #[test]
 fn the_impact_names_services_and_locks_and_admits_hidden_rows() {
+    simulate!();
     let agent = DevAgent::start("");
     register(&agent, 1, "up", "passing");
     register(&agent, 2, "up", "critical");
@@ -88,6 +90,7 @@ fn the_impact_names_services_and_locks_and_admits_hidden_rows() {
 
 #[test]
 fn the_impact_is_unknown_if_a_proxy_lacks_a_path() {
+    simulate!();
     let fake = FakeAgent::new(|request| match request.path() {
         "/v1/status/leader" => fake_agent::json(r#""10.0.0.1:8300""#),
         _ => fake_agent::status(404, ""),
@@ -99,6 +102,7 @@ fn the_impact_is_unknown_if_a_proxy_lacks_a_path() {
 
 #[test]
 fn the_verb_impact_adds_services_and_the_doctor_the_reason_of_maintenance() {
+    simulate!();
     let agent = DevAgent::start(&format!(r#"acl {{ tokens {{ agent = "{TOKEN}" }} }}"#));
     agent.put("agent/service/register", r#"{"Name": "web"}"#);
     eventually("web is in the catalog", || agent.get("catalog/services").is_some_and(|all| all["web"].is_array()));
@@ -110,6 +114,7 @@ fn the_verb_impact_adds_services_and_the_doctor_the_reason_of_maintenance() {
 
 #[test]
 fn holders_of_a_permission_are_listed_with_the_deciding_rule() {
+    simulate!();
     let agent = DevAgent::start("");
     let rules = r#"key_prefix "app/" { policy = "write" }"#;
     let wide = policy(&agent, "wide", rules);
@@ -144,6 +149,7 @@ fn holders_of_a_permission_are_listed_with_the_deciding_rule() {
 
 #[test]
 fn a_pasted_denial_is_about_the_refused_name() {
+    simulate!();
     let agent = DevAgent::start("");
     let rules = r#"key_prefix "app/" { policy = "read" } key "app/c\\d" { policy = "deny" }"#;
     let secret = token(&agent, "app", rules);
@@ -158,6 +164,7 @@ fn a_pasted_denial_is_about_the_refused_name() {
 
 #[test]
 fn a_denial_that_is_pasted_at_consul_has_no_escapes() {
+    simulate!();
     let fake = FakeAgent::new(|request| match request.path() {
         "/v1/agent/events" => fake_agent::status(404, ""),
         _ => fake_agent::status(401, "ACL support disabled"),
@@ -180,6 +187,7 @@ fn a_long_argument_is_answered() {
 
 #[test]
 fn the_list_of_tokens_has_name_and_age_and_marks_the_one_in_use() {
+    simulate!();
     let agent = DevAgent::start("");
     let body = json!({"Name": "ci-7", "Policies": [{"Name": "global-management"}]});
     let [_, second] = [(); 2].map(|()| agent.put("acl/token", &body.to_string()));
@@ -193,6 +201,7 @@ fn the_list_of_tokens_has_name_and_age_and_marks_the_one_in_use() {
 
 #[test]
 fn dns_is_asked_and_each_missing_instance_has_its_reason() {
+    simulate!();
     let agent = DevAgent::start("dns_config { only_passing = true }");
     register(&agent, 1, "up", "passing");
     register(&agent, 2, "up", "critical");
@@ -221,6 +230,7 @@ fn dns_is_asked_and_each_missing_instance_has_its_reason() {
 
 #[test]
 fn a_limit_and_a_closed_dns_port_are_named() {
+    simulate!();
     for (hcl, code, parts) in [
         ("dns_config { a_record_limit = 1 }", 0, ["in the answer: 1 of 2", "a_record_limit is reached"]),
         ("ports { dns = -1 }", 2, ["derived from the catalog", "expected in the answer: 2 of 2"]),
@@ -234,6 +244,7 @@ fn a_limit_and_a_closed_dns_port_are_named() {
 
 #[test]
 fn a_search_finds_values_and_shows_no_secret() {
+    simulate!();
     let agent = DevAgent::start("");
     agent.put("kv/app/settings", "port = 1\nhost = DB.internal\u{1b}[2J");
     agent.put("kv/app/db_password", "db.internal-hunter2");
@@ -249,6 +260,7 @@ fn a_search_finds_values_and_shows_no_secret() {
 
 #[test]
 fn a_folder_is_compared_with_a_context_and_a_backup() {
+    simulate!();
     let here = DevAgent::start("");
     let there = DevAgent::start("");
     for (agent, side) in [(&here, "a"), (&there, "b")] {
