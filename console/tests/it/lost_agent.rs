@@ -1,7 +1,7 @@
 //! With ACLs and one address, the token goes only to proven servers.
 
-use std::process::Command;
-
+use agent_launcher::run_command;
+use agent_simulator::simulate;
 use console_client::discovery;
 use console_fixture::AGENT;
 use console_platform::executor::Executor;
@@ -11,26 +11,29 @@ use shared_client::Settings;
 
 use crate::dev_agent::{DevAgent, TOKEN};
 use crate::fake_agent::{FakeAgent, TestClient, hashicorp, status};
-use crate::pseudo_terminal::PROGRAM;
 
-#[tokio::test]
-async fn the_status_is_asked_without_the_token() {
-    let fake = FakeAgent::new(|request| if request.token.is_some() { status(500, "") } else { hashicorp(request) });
-    let mut client = TestClient::new(&[&fake.address]);
-    client.client.authenticate(&console_client::secret::Secret::new(TOKEN), AGENT).expect("a valid token");
-    client.client.perform(Effect::AskPublicStatus { like: AGENT, servers: vec!["127.0.0.1:8300".into()] });
-    let leader = client.wait_for("the round", |msg| match msg {
-        Msg::PublicStatus { statuses, .. } => Some(statuses.first().map(|status| status.leader.clone())),
-        _ => None,
+#[test]
+fn the_status_is_asked_without_the_token() {
+    simulate!();
+    Executor::new().expect("a runtime").block_on(async {
+        let fake = FakeAgent::new(|request| if request.token.is_some() { status(500, "") } else { hashicorp(request) });
+        let mut client = TestClient::new(&[&fake.address]);
+        client.client.authenticate(&console_client::secret::Secret::new(TOKEN), AGENT).expect("a valid token");
+        client.client.perform(Effect::AskPublicStatus { like: AGENT, servers: vec!["127.0.0.1:8300".into()] });
+        let leader = client.wait_for("the round", |msg| match msg {
+            Msg::PublicStatus { statuses, .. } => Some(statuses.first().map(|status| status.leader.clone())),
+            _ => None,
+        });
+        assert_eq!(leader.await.as_deref(), Some("127.0.9.1:8300"));
     });
-    assert_eq!(leader.await.as_deref(), Some("127.0.9.1:8300"));
 }
 
 #[test]
 fn the_certificate_of_a_server_gets_the_token_and_that_of_a_client_does_not() {
+    simulate!();
     let directory = tempfile::tempdir().expect("a directory");
-    for line in ["agent tls ca create", "agent tls cert create -server", "agent tls cert create -client"] {
-        let output = Command::new(PROGRAM).args(line.split(' ')).current_dir(&directory).output().expect("it runs");
+    for line in ["tls ca create", "tls cert create -server", "tls cert create -client"] {
+        let output = run_command(directory.path(), line.split(' '), &[]);
         assert!(output.status.success(), "{output:?}");
     }
     let [given, server, client] = ["server", "server", "client"].map(|role| {
