@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use agent_simulator::simulate;
 use console_client::inquiry::backup_file;
 use console_client::restore;
 use console_platform::executor::Executor;
@@ -60,6 +61,7 @@ fn file_of_consul_opens_without_a_cluster() {
 
 #[test]
 fn damaged_and_foreign_files_are_refused_by_cause() {
+    simulate!();
     let whole = std::fs::read(OF_CONSUL).expect("the file");
     let file = tempfile::NamedTempFile::new().expect("a file");
     let path = file.path().to_str().expect("UTF-8");
@@ -78,6 +80,7 @@ fn damaged_and_foreign_files_are_refused_by_cause() {
 
 #[test]
 fn fresh_backup_equals_its_cluster_and_has_no_secret() {
+    simulate!();
     let agent = DevAgent::start("");
     agent.put("kv/app/a?flags=7", "one");
     let service = json!({"Service": "web", "Port": 80, "Tags": ["v1"], "Meta": {"a": "b"}});
@@ -112,6 +115,7 @@ fn one_folder_is_restored_and_newer_keys_are_kept() {
 
 #[test]
 fn restore_obeys_the_limits_of_transactions() {
+    simulate!();
     let mut keys = numbered_keys(200);
     keys.extend([entry("app/", ""), entry("app//odd", "x"), entry("app/large", &"x".repeat(512 << 10))]);
     keys.insert("app/!".into(), Entry { value: vec![0xff, 0].into(), flags: u64::MAX, ..Entry::default() });
@@ -126,6 +130,7 @@ fn restore_obeys_the_limits_of_transactions() {
 
 #[test]
 fn lock_after_the_preview_stops_the_restore_and_refuses_the_next() {
+    simulate!();
     let agent = DevAgent::start("");
     let keys = numbered_keys(200);
     agent.put("kv/app/170", "theirs");
@@ -140,6 +145,7 @@ fn lock_after_the_preview_stops_the_restore_and_refuses_the_next() {
 
 #[test]
 fn transaction_that_no_read_can_settle_is_reported_and_not_repeated() {
+    simulate!();
     let empty = FakeAgent::new(|_| status(404, ""));
     let failing = FakeAgent::new(|request| status(if request.path() == "/v1/txn" { 500 } else { 403 }, ""));
     let text = run(&failing.address, preview(&empty.address, &numbered_keys(3)));
