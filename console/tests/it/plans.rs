@@ -1,8 +1,9 @@
-//! Plans of keys: their transactions on a real agent.
+//! Plans of keys: their transactions on a whole agent.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use agent_simulator::simulate;
 use console_client::jobs::forecast;
 use console_client::plan::job;
 use console_plan::journal::Journal;
@@ -50,6 +51,7 @@ fn count(agent: &DevAgent, folder: &str) -> usize {
 
 #[test]
 fn interrupted_move_has_each_key_once_and_its_repetition_does_only_the_rest() {
+    simulate!();
     let agent = DevAgent::start("");
     let set = |at| json!({"KV": {"Verb": "set", "Key": format!("old/{at}"), "Value": "eA=="}});
     agent.put("txn", &json!((0..100).map(set).collect::<Vec<_>>()).to_string());
@@ -67,6 +69,7 @@ fn interrupted_move_has_each_key_once_and_its_repetition_does_only_the_rest() {
 
 #[test]
 fn value_that_fits_into_no_transaction_is_moved_and_moved_back() {
+    simulate!();
     let agent = DevAgent::start("");
     let large = "x".repeat(512 << 10);
     agent.put("kv/old", &large);
@@ -79,6 +82,7 @@ fn value_that_fits_into_no_transaction_is_moved_and_moved_back() {
 
 #[test]
 fn move_neither_overwrites_nor_takes_a_lock_nor_revives_a_deleted_key() {
+    simulate!();
     let agent = DevAgent::start("");
     for key in ["a/b/x", "a/b/b/x", "lock", "gone"] {
         agent.put(&format!("kv/{key}"), "same");
