@@ -1,9 +1,10 @@
-//! Random plans on a real agent, with interruptions, lost requests and responses, and a second writer.
+//! Random plans on a whole agent, with interruptions, lost requests and responses, and a second writer.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex};
 
+use agent_simulator::simulate;
 use console_client::jobs::JobError;
 use console_client::plan::keys::{self, Keys};
 use console_client::plan::{Store, WriteError, apply};
@@ -197,6 +198,7 @@ async fn check(settings: &Settings, seed: u64) -> usize {
 
 #[test]
 fn nothing_of_another_writer_is_lost_and_an_undo_gives_the_state_before() {
+    simulate!();
     let agent = DevAgent::start("");
     let executor = Executor::new().expect("a runtime");
     let settings = settings(&agent.address);
