@@ -1,5 +1,6 @@
 //! The lists of the screens for scripts: output and exit codes of the program, with agents that answer as scripted.
 
+use agent_simulator::simulate;
 use serde_json::{Value, json};
 
 use crate::fake_agent::{FakeAgent, PAST_EVENTS, Reply, Request, event, hashicorp, json as reply};
@@ -64,6 +65,7 @@ fn rows(arguments: &[&str]) -> (Option<i32>, Vec<Value>) {
 
 #[test]
 fn members_are_an_aligned_table_and_json() {
+    simulate!();
     let (code, text) = run(&["members"]);
     let lines: Vec<&str> = text.lines().collect();
     assert_eq!((code, lines.len()), (Some(2), 4), "{text}");
@@ -79,6 +81,7 @@ fn members_are_an_aligned_table_and_json() {
 
 #[test]
 fn raft_lists_the_servers_and_exits_as_status() {
+    simulate!();
     let (code, rows) = rows(&["raft"]);
     assert_eq!(code, Some(2), "two of three voters are up");
     let roles: Vec<&str> = rows.iter().filter_map(|row| row["role"].as_str()).collect();
@@ -88,6 +91,7 @@ fn raft_lists_the_servers_and_exits_as_status() {
 
 #[test]
 fn services_exit_with_2_when_an_instance_is_critical() {
+    simulate!();
     let (code, rows) = rows(&["services"]);
     let expected = json!([{
         "service": "web", "instances": 2, "passing": 1, "warning": 0, "critical": 1, "tags": ["v1"],
@@ -97,6 +101,7 @@ fn services_exit_with_2_when_an_instance_is_critical() {
 
 #[test]
 fn a_list_that_the_token_may_not_read_is_unknown() {
+    simulate!();
     let hidden = |request: &Request| match request.path() {
         _ if request.target.contains("index=") => Reply::Silence,
         "/v1/agent/members" | "/v1/health/state/any" => reply("[]"),
@@ -114,6 +119,7 @@ fn a_list_that_the_token_may_not_read_is_unknown() {
 
 #[test]
 fn lists_fail_with_the_reason_when_no_agent_answers() {
+    simulate!();
     for verb in ["members", "raft", "services", "elections", "events"] {
         let (code, text) = run_without_terminal(&[], &[verb, "--addr", "127.0.0.1:1"]);
         assert_eq!((code, text.as_str()), (Some(1), "console: 127.0.0.1:1 refused the connection\n"), "{verb}");
@@ -122,6 +128,7 @@ fn lists_fail_with_the_reason_when_no_agent_answers() {
 
 #[test]
 fn events_say_that_a_hashicorp_agent_keeps_no_past() {
+    simulate!();
     let (code, text) = run(&["events"]);
     assert!(
         code == Some(0) && text.contains("console: srv-1 keeps no past events: --follow prints new ones"),
@@ -131,6 +138,7 @@ fn events_say_that_a_hashicorp_agent_keeps_no_past() {
 
 #[test]
 fn events_begin_with_the_past_of_our_agent() {
+    simulate!();
     let snapshot = || {
         let member = r#""Type":"present","Pool":"lan","Name":"one","Address":"127.0.9.1","Port":8301,"Status":"alive","Incarnation":1,"Protocol":2,"Versions":[1,5,2,2,5,4],"Tags":{}"#;
         format!("{}id: ab-9\nevent: snapshot-end\ndata: {{}}\n\n", event(2, "member", member))
