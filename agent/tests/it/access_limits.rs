@@ -92,6 +92,7 @@ fn a_client_sends_no_more_requests_than_it_may() {
 
 #[test]
 fn the_rpc_rate_of_a_server_limits_its_own_port_and_not_its_clients() {
+    simulate!();
     let dir = scratch();
     let other = scratch();
     let server = server(dir.path(), &["-hcl=limits { rpc_rate = 0.001 rpc_max_burst = 20 }"]);
