@@ -1,8 +1,11 @@
 //! Decodes the bytes that a terminal sends into keys, clicks, pasted text and replies. Pure.
 //!
 //! `crossterm` cannot do this: it takes the reply to OSC 11 for keys, and withholds the cursor position.
+//! `termina` gets one whole sequence at a time, because it takes a reply that follows `ESC` for text, and limits
+//! neither sequences nor pastes.
 
 use crossterm::event::{Event, KeyCode, KeyEvent, KeyModifiers, MouseButton, MouseEvent, MouseEventKind};
+use termina::escape::csi::{Csi, Cursor};
 
 const ESCAPE: u8 = 0x1b;
 const BELL: u8 = 0x07;
@@ -123,59 +126,38 @@ fn begins_reply(bytes: &[u8]) -> bool {
 
 /// The first input of `bytes`, and its length. `None` if it is incomplete.
 fn parse(bytes: &[u8]) -> Option<(Parsed, usize)> {
-    match bytes {
-        [] | [ESCAPE] | [ESCAPE, b']' | b'O'] | [ESCAPE, b'[', b'['] => None,
-        [ESCAPE, ESCAPE, ..] => Some((key(Some(KeyCode::Esc.into())), 1)),
-        [ESCAPE, b']', b'0'..=b'9', ..] => operating_system_command(bytes),
-        [ESCAPE, b'O', last, ..] => Some((key(key_of_letter(*last).map(KeyEvent::from)), 3)),
+    let length = match bytes {
+        [] | [ESCAPE] | [ESCAPE, b']'] => return None,
+        [ESCAPE, ESCAPE, ..] => 1,
+        [ESCAPE, b']', b'0'..=b'9', ..] => return operating_system_command(bytes),
+        [ESCAPE, b'O', ..] => 3,
         // The Linux console has its own F1 to F5.
-        [ESCAPE, b'[', b'[', last, ..] => {
-            Some((key(matches!(last, b'A'..=b'E').then(|| KeyCode::F(last - b'A' + 1).into())), 4))
-        }
-        // A terminal without SGR mouse reports sends three bytes, each with an offset of 32.
-        [ESCAPE, b'[', b'M', rest @ ..] => {
-            let [button, column, row] = rest.first_chunk::<3>()?.map(|byte| u16::from(byte.saturating_sub(32)));
-            Some((mouse(button, column, row), 6))
-        }
-        [ESCAPE, b'[', ..] => control_sequence(bytes),
-        [ESCAPE, rest @ ..] => {
-            let (plain, length) = character(rest)?;
-            let with_alt = plain.map(|plain| KeyEvent::new(plain.code, plain.modifiers | KeyModifiers::ALT));
-            Some((key(with_alt), length + 1))
-        }
-        _ => character(bytes).map(|(plain, length)| (key(plain), length)),
+        [ESCAPE, b'[', b'[', ..] => 4,
+        // A terminal without SGR mouse reports sends three bytes.
+        [ESCAPE, b'[', b'M', ..] => 6,
+        [ESCAPE, b'[', ..] => control_sequence_length(bytes)?,
+        [ESCAPE, rest @ ..] => 1 + character_length(rest)?,
+        _ => character_length(bytes)?,
+    };
+    let sequence = bytes.get(..length)?;
+    if sequence == b"\x1b[200~" {
+        return Some((Parsed::PasteStart, length));
     }
-}
-
-fn key(key: Option<KeyEvent>) -> Parsed {
-    key.map_or(Parsed::Ignored, |key| Parsed::Input(Input::Event(Event::Key(key))))
+    let mut parser = termina::Parser::default();
+    parser.parse(sequence, false);
+    Some((parser.pop().and_then(convert).map_or(Parsed::Ignored, Parsed::Input), length))
 }
 
 fn is_continuation(byte: u8) -> bool {
     byte & 0xc0 == 0x80
 }
 
-/// The key of the first character, and its length. Bytes that are not UTF-8 have no key.
-fn character(bytes: &[u8]) -> Option<(Option<KeyEvent>, usize)> {
+/// The length of the first character, or of the bytes that are not UTF-8.
+fn character_length(bytes: &[u8]) -> Option<usize> {
     let start = &bytes[..bytes.len().min(4)];
     match start.utf8_chunks().next()?.valid().chars().next() {
-        Some(character) => Some((Some(key_of_character(character)), character.len_utf8())),
-        None => Some((None, std::str::from_utf8(start).err()?.error_len()?)),
-    }
-}
-
-fn key_of_character(character: char) -> KeyEvent {
-    let control = |byte: u8| KeyEvent::new(KeyCode::Char(char::from(byte)), KeyModifiers::CONTROL);
-    match u8::try_from(character) {
-        Ok(b'\r') => KeyCode::Enter.into(),
-        Ok(b'\t') => KeyCode::Tab.into(),
-        Ok(ESCAPE) => KeyCode::Esc.into(),
-        Ok(0x7f) => KeyCode::Backspace.into(),
-        Ok(0) => control(b' '),
-        Ok(byte @ 0x01..=0x1a) => control(byte - 0x01 + b'a'),
-        Ok(byte @ 0x1c..=0x1f) => control(byte - 0x1c + b'4'),
-        _ if character.is_uppercase() => KeyEvent::new(KeyCode::Char(character), KeyModifiers::SHIFT),
-        _ => KeyCode::Char(character).into(),
+        Some(character) => Some(character.len_utf8()),
+        None => std::str::from_utf8(start).err()?.error_len(),
     }
 }
 
@@ -208,73 +190,66 @@ fn is_light(reply: &[u8]) -> Option<bool> {
     Some(299 * red + 587 * green + 114 * blue > 127_500)
 }
 
-/// Parses `ESC [ parameters final`.
-fn control_sequence(bytes: &[u8]) -> Option<(Parsed, usize)> {
+/// The length of `ESC [ parameters final`.
+fn control_sequence_length(bytes: &[u8]) -> Option<usize> {
     let (parameters, rest) = split_sequence(bytes, |byte| matches!(byte, b' '..=b'?'))?;
-    let length = 2 + parameters.len();
-    let last @ b'@'..=b'~' = rest[0] else { return Some((Parsed::Ignored, length)) };
-    let text = String::from_utf8_lossy(parameters);
-    let is_mouse = text.starts_with('<');
-    let numbers = text.trim_start_matches('<').split_terminator(';').map(|number| number.parse::<u16>().ok());
-    let Some(numbers) = numbers.collect::<Option<Vec<u16>>>() else { return Some((Parsed::Ignored, length + 1)) };
-    let modified = |code: KeyCode| KeyEvent::new(code, modifiers(numbers.get(1).copied().unwrap_or(1)));
-    let parsed = match (&numbers[..], last) {
-        (&[button, column, row], b'M') if is_mouse => mouse(button, column, row),
-        _ if is_mouse => Parsed::Ignored,
-        (&[_, column], b'R') => Parsed::Input(Input::Cursor { column }),
-        (&[200], b'~') => Parsed::PasteStart,
-        (&[number, ..], b'~') => key(key_of_number(number).map(modified)),
-        (&[code, ..], b'u') => key(char::from_u32(code.into()).map(|it| modified(key_of_character(it).code))),
-        (_, b'Z') => key(Some(KeyEvent::new(KeyCode::BackTab, KeyModifiers::SHIFT))),
-        _ => key(key_of_letter(last).map(modified)),
-    };
-    Some((parsed, length + 1))
+    Some(2 + parameters.len() + usize::from(matches!(rest[0], b'@'..=b'~')))
 }
 
-/// The modifiers of xterm's parameter, which is their bits plus 1.
-fn modifiers(parameter: u16) -> KeyModifiers {
-    let all = [(1, KeyModifiers::SHIFT), (2, KeyModifiers::ALT), (4, KeyModifiers::CONTROL), (8, KeyModifiers::SUPER)];
-    all.into_iter().filter(|(bit, _)| parameter.saturating_sub(1) & bit != 0).map(|(_, modifier)| modifier).collect()
-}
-
-fn key_of_letter(letter: u8) -> Option<KeyCode> {
-    Some(match letter {
-        b'A' => KeyCode::Up,
-        b'B' => KeyCode::Down,
-        b'C' => KeyCode::Right,
-        b'D' => KeyCode::Left,
-        b'F' => KeyCode::End,
-        b'H' => KeyCode::Home,
-        b'P'..=b'S' => KeyCode::F(letter - b'P' + 1),
+/// Converts an event of `termina`, if the console uses its kind.
+fn convert(event: termina::Event) -> Option<Input> {
+    Some(match event {
+        termina::Event::Key(key) => Input::Event(Event::Key(convert_key(key)?)),
+        termina::Event::Mouse(mouse) => Input::Event(Event::Mouse(convert_mouse(mouse)?)),
+        termina::Event::Csi(Csi::Cursor(Cursor::ActivePositionReport { col, .. })) => {
+            Input::Cursor { column: col.get() }
+        }
         _ => return None,
     })
 }
 
-fn key_of_number(number: u16) -> Option<KeyCode> {
-    const FUNCTION_KEYS: [u16; 20] = [11, 12, 13, 14, 15, 17, 18, 19, 20, 21, 23, 24, 25, 26, 28, 29, 31, 32, 33, 34];
-    Some(match number {
-        1 | 7 => KeyCode::Home,
-        2 => KeyCode::Insert,
-        3 => KeyCode::Delete,
-        4 | 8 => KeyCode::End,
-        5 => KeyCode::PageUp,
-        6 => KeyCode::PageDown,
-        _ => KeyCode::F((1..).zip(FUNCTION_KEYS).find(|(_, known)| *known == number)?.0),
-    })
+fn convert_key(key: termina::event::KeyEvent) -> Option<KeyEvent> {
+    use termina::event::{KeyCode as Code, Modifiers};
+    let code = match key.code {
+        Code::Char(character) => KeyCode::Char(character),
+        Code::Function(number) => KeyCode::F(number),
+        Code::Escape => KeyCode::Esc,
+        Code::Enter => KeyCode::Enter,
+        Code::Backspace => KeyCode::Backspace,
+        Code::Tab => KeyCode::Tab,
+        Code::BackTab => KeyCode::BackTab,
+        Code::Left => KeyCode::Left,
+        Code::Right => KeyCode::Right,
+        Code::Up => KeyCode::Up,
+        Code::Down => KeyCode::Down,
+        Code::Home => KeyCode::Home,
+        Code::End => KeyCode::End,
+        Code::PageUp => KeyCode::PageUp,
+        Code::PageDown => KeyCode::PageDown,
+        Code::Insert => KeyCode::Insert,
+        Code::Delete => KeyCode::Delete,
+        _ => return None,
+    };
+    let all = [
+        (Modifiers::SHIFT, KeyModifiers::SHIFT),
+        (Modifiers::ALT, KeyModifiers::ALT),
+        (Modifiers::CONTROL, KeyModifiers::CONTROL),
+        (Modifiers::SUPER, KeyModifiers::SUPER),
+    ];
+    let modifiers = all.into_iter().filter(|(theirs, _)| key.modifiers.contains(*theirs)).map(|(_, ours)| ours);
+    Some(KeyEvent::new(code, modifiers.collect()))
 }
 
-/// A press of the left button or a turn of the wheel. The position is counted from 1.
-fn mouse(button: u16, column: u16, row: u16) -> Parsed {
-    const MODIFIER_BITS: u16 = 0b1_1100;
-    let kind = match button & !MODIFIER_BITS {
-        0 => MouseEventKind::Down(MouseButton::Left),
-        64 => MouseEventKind::ScrollUp,
-        65 => MouseEventKind::ScrollDown,
-        _ => return Parsed::Ignored,
+/// A press of the left button or a turn of the wheel.
+fn convert_mouse(mouse: termina::event::MouseEvent) -> Option<MouseEvent> {
+    use termina::event::{MouseButton as Button, MouseEventKind as Kind};
+    let kind = match mouse.kind {
+        Kind::Down(Button::Left) => MouseEventKind::Down(MouseButton::Left),
+        Kind::ScrollUp => MouseEventKind::ScrollUp,
+        Kind::ScrollDown => MouseEventKind::ScrollDown,
+        _ => return None,
     };
-    let column = column.saturating_sub(1);
-    let row = row.saturating_sub(1);
-    Parsed::Input(Input::Event(Event::Mouse(MouseEvent { kind, column, row, modifiers: KeyModifiers::NONE })))
+    Some(MouseEvent { kind, column: mouse.column, row: mouse.row, modifiers: KeyModifiers::NONE })
 }
 
 #[cfg(test)]
