@@ -322,7 +322,7 @@ fn tagged_commands_and_snapshots_have_these_bytes() {
     let golden = unhex(include_str!("snapshot.hex"));
     let mut bytes = Vec::new();
     second().dump(&mut bytes).expect("memory takes all");
-    assert_eq!(hex::encode(bytes), hex::encode(golden));
+    assert_eq!(hex::encode(bytes), hex::encode(&golden));
     assert_eq!(Store::load(&*golden).expect("loads"), second());
 }
 

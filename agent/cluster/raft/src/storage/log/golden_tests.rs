@@ -118,7 +118,7 @@ fn written() -> Vec<String> {
         let mut bytes = Vec::new();
         let synced = head().base;
         frame::write(&mut chain, &Frame { kind, term, index, synced }, &payload(kind), &mut bytes);
-        out.push(hex::encode(&bytes));
+        out.push(hex::encode(bytes));
     }
     out
 }
