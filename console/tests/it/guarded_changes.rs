@@ -1,7 +1,8 @@
-//! Changes of policies, tokens, folders and the catalog: the dialogs of a model, whose effects a real agent answers.
+//! Changes of policies, tokens, folders and the catalog: the dialogs of a model, whose effects a whole agent answers.
 
 use std::ops::ControlFlow;
 
+use agent_simulator::simulate;
 use console_client::jobs::{self, forecast};
 use console_client::plan::job;
 use console_fixture::{self as fixture, Scenario, answer, assert_hides, assert_shows, listed, t};
@@ -132,6 +133,7 @@ fn text<'a>(object: &'a Value, field: &str) -> &'a str {
 
 #[test]
 fn policy_is_validated_created_and_deleted() {
+    simulate!();
     let mut operator = Operator::new();
     operator.open(&POLICIES, "global-management");
     operator.press("X");
@@ -156,6 +158,7 @@ fn policy_is_validated_created_and_deleted() {
 
 #[test]
 fn concurrent_change_of_a_policy_is_merged_and_not_overwritten() {
+    simulate!();
     let mut operator = Operator::new();
     let policy = operator.put("acl/policy", &json!({"Name": "ops", "Rules": READ, "Datacenters": ["dc1"]}));
     let path = format!("acl/policy/{}", text(&policy, "ID"));
@@ -185,6 +188,7 @@ fn concurrent_change_of_a_policy_is_merged_and_not_overwritten() {
 
 #[test]
 fn secret_of_a_new_token_is_shown_once_on_request() {
+    simulate!();
     let mut operator = Operator::new();
     operator.open(&TOKENS, "anonymous");
     operator.press("E");
@@ -215,6 +219,7 @@ fn deploy_token(operator: &mut Operator) -> Value {
 
 #[test]
 fn rotation_deletes_the_old_token_only_after_the_secret_and_another_confirmation() {
+    simulate!();
     let mut operator = Operator::new();
     let old = deploy_token(&mut operator);
     operator.press("R y X");
@@ -230,6 +235,7 @@ fn rotation_deletes_the_old_token_only_after_the_secret_and_another_confirmation
 
 #[test]
 fn edit_of_a_token_keeps_its_other_fields_and_no_outdated_one_is_written() {
+    simulate!();
     let mut operator = Operator::new();
     let old = deploy_token(&mut operator);
     for (grants, result) in [("service:web node:db", "the token is written"), ("role:ci", "somebody else has changed")]
@@ -249,6 +255,7 @@ fn edit_of_a_token_keeps_its_other_fields_and_no_outdated_one_is_written() {
 
 #[test]
 fn marked_tokens_and_sessions_end_together() {
+    simulate!();
     let mut operator = Operator::new();
     for _ in 0..3 {
         operator.put("acl/token", &json!({"Description": "old"}));
@@ -265,6 +272,7 @@ fn marked_tokens_and_sessions_end_together() {
 
 #[test]
 fn folder_is_counted_deleted_and_restored_without_touching_later_writes() {
+    simulate!();
     let mut operator = Operator::new();
     for key in (0..70).map(|at| format!("app/{at:02}")).chain(["app/", "apple", "apples"].map(String::from)) {
         operator.agent.put(&format!("kv/{key}?flags=7"), "old");
@@ -300,6 +308,7 @@ fn folder_is_counted_deleted_and_restored_without_touching_later_writes() {
 
 #[test]
 fn only_a_node_without_an_agent_is_removed_from_the_catalog() {
+    simulate!();
     let mut operator = Operator::new();
     for (node, service) in [("db-1", "api"), ("ghost", "api"), ("ghost", "billing")] {
         operator
