@@ -1,5 +1,6 @@
-//! `E`, `e` and `X` on every writable kind, and the restore of a whole snapshot: a model against a real agent.
+//! `E`, `e` and `X` on every writable kind, and the restore of a whole snapshot: a model against a whole agent.
 
+use agent_simulator::simulate;
 use console_fixture::{self as fixture, answer, assert_hides};
 use console_plan::document::ObjectType;
 use console_ui::actions::Confirmation;
@@ -150,6 +151,7 @@ fn create_edit_and_delete_each_kind(mut operator: Operator, has_mesh: bool) {
 
 #[test]
 fn every_writable_kind_is_created_edited_and_deleted() {
+    simulate!();
     create_edit_and_delete_each_kind(operator(AgentKind::Quorate), false);
 }
 
@@ -161,6 +163,7 @@ fn every_writable_kind_of_consul_is_created_edited_and_deleted() {
 
 #[test]
 fn secret_of_a_query_is_neither_shown_nor_lost() {
+    simulate!();
     let mut operator = operator(AgentKind::Quorate);
     operator.open(&QUERIES, "web");
     operator.press("E");
@@ -184,6 +187,7 @@ fn secret_of_a_query_is_neither_shown_nor_lost() {
 
 #[test]
 fn refused_text_is_kept_and_a_concurrent_change_is_not_overwritten() {
+    simulate!();
     let mut operator = operator(AgentKind::Quorate);
     let role = operator.put("acl/role", &json!({"Name": "ops"}));
     let path = format!("acl/role/{}", role["ID"].as_str().expect("an ID"));
@@ -207,6 +211,7 @@ fn refused_text_is_kept_and_a_concurrent_change_is_not_overwritten() {
 
 #[test]
 fn no_write_replaces_another_object_or_goes_where_it_would_be_undone() {
+    simulate!();
     let mut operator = operator(AgentKind::Quorate);
     operator.put("acl/auth-method", &jwt_method("ci"));
     operator.put("acl/binding-rule", &json!({"AuthMethod": "ci", "BindType": "role", "BindName": "deploy"}));
@@ -235,6 +240,7 @@ fn no_write_replaces_another_object_or_goes_where_it_would_be_undone() {
 
 #[test]
 fn whole_snapshot_is_verified_compared_and_restored() {
+    simulate!();
     let mut operator = operator(AgentKind::Quorate);
     operator.agent.put("kv/old", "1");
     let snapshot = operator.agent.request("snapshot", None).expect("a snapshot");
