@@ -1,5 +1,6 @@
 //! The history of keys at real agents, and restores from it.
 
+use agent_simulator::simulate;
 use console_ui::subjects::keys::plan::Intent;
 use console_ui::subjects::keys::restore::query::Origin;
 
@@ -66,6 +67,7 @@ fn recursive_delete_is_undone_without_a_history() {
 
 #[test]
 fn restore_from_the_history_is_one_write_and_is_undone_like_any_plan() {
+    simulate!();
     let agent = DevAgent::start("");
     agent.put("kv/app/changed", "old");
     agent.put("kv/app/deleted", "old");
