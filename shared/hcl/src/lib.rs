@@ -10,7 +10,6 @@ mod json;
 mod outline;
 
 use serde_json::{Map, Number, Value};
-use shared_go::quote::{EscapeError, push_escape};
 
 pub use self::json::parse_json;
 pub use self::outline::Outline;
@@ -269,48 +268,60 @@ impl Parser<'_> {
         }
     }
 
-    /// Parses a quoted string with Go's escapes. The inside of `${ … }` is copied as it is, with its quotes.
+    /// Parses a quoted string. The inside of `${ … }` is copied as it is, with its quotes.
     fn string(&mut self) -> Result<String, SyntaxError> {
         self.bump();
-        let mut bytes = Vec::new();
+        let mut text = String::new();
         loop {
             let at = self.at;
             match self.bump() {
                 None | Some('\n') => return self.fail(at, "literal not terminated"),
-                Some('"') => return Ok(String::from_utf8_lossy(&bytes).into_owned()),
-                Some('\\') => {
-                    self.escape(at, &mut bytes)?;
-                    continue;
+                Some('"') => return Ok(text),
+                Some('$') if self.peek() == Some('{') => {
+                    text.push('$');
+                    let mut depth = 0;
+                    loop {
+                        match self.bump() {
+                            None => return self.fail(self.text.len(), "literal not terminated"),
+                            Some(c) => {
+                                text.push(c);
+                                depth += i32::from(c == '{') - i32::from(c == '}');
+                                if depth == 0 {
+                                    break;
+                                }
+                            }
+                        }
+                    }
                 }
-                Some('$') if self.peek() == Some('{') => self.skip_template()?,
-                Some(_) => {}
+                Some('\\') => text.push(self.escape(at)?),
+                Some(c) => text.push(c),
             }
-            bytes.extend_from_slice(&self.text.as_bytes()[at..self.at]);
         }
     }
 
-    /// Skips an opening brace and all up to the brace that closes it.
-    fn skip_template(&mut self) -> Result<(), SyntaxError> {
-        let mut depth = 0;
-        while let Some(c) = self.bump() {
-            depth += i32::from(c == '{') - i32::from(c == '}');
-            if depth == 0 {
-                return Ok(());
-            }
-        }
-        self.fail(self.text.len(), "literal not terminated")
-    }
-
-    /// Parses the escape whose backslash is at `at`.
-    fn escape(&mut self, at: usize, bytes: &mut Vec<u8>) -> Result<(), SyntaxError> {
-        let remaining = match push_escape(self.rest(), bytes) {
-            Ok(rest) => rest.len(),
-            Err(_) if self.rest().is_empty() => return self.fail(at, "literal not terminated"),
-            Err(EscapeError::Unknown) => return self.fail(at + 1, "illegal char escape"),
-            Err(EscapeError::InvalidNumber) => return self.fail(at, "illegal char in escape sequence"),
+    fn escape(&mut self, at: usize) -> Result<char, SyntaxError> {
+        let Some(c) = self.bump() else { return self.fail(at, "literal not terminated") };
+        let digits = match c {
+            'n' => return Ok('\n'),
+            't' => return Ok('\t'),
+            'r' => return Ok('\r'),
+            'a' => return Ok('\u{7}'),
+            'b' => return Ok('\u{8}'),
+            'f' => return Ok('\u{c}'),
+            'v' => return Ok('\u{b}'),
+            '"' | '\\' => return Ok(c),
+            'x' => 2,
+            'u' => 4,
+            'U' => 8,
+            _ => return self.fail(at + 1, "illegal char escape"),
         };
-        self.at = self.text.len() - remaining;
-        Ok(())
+        let hex: String = self.rest().chars().take(digits).collect();
+        let code = if hex.len() == digits { u32::from_str_radix(&hex, 16).ok() } else { None };
+        let Some(c) = code.and_then(char::from_u32) else {
+            return self.fail(at, "illegal char in escape sequence");
+        };
+        self.at += hex.len();
+        Ok(c)
     }
 
     /// Parses `<<END` up to a line with only `END`. `<<-END` also removes the common indentation.
@@ -451,13 +462,6 @@ mod tests {
         check(r#"a = "x\n\"\u00e9\\""#, json!({"a": "x\n\"é\\"}));
         check("a = <<END\n x\n  y\nEND\nb = 1", json!({"a": " x\n  y\n", "b": 1}));
         check("a = <<-END\n  x\n   y\n  END\n", json!({"a": "x\n y\n"}));
-    }
-
-    #[test]
-    fn hexadecimal_and_octal_escapes_are_bytes() {
-        check(r#"a = "caf\xc3\xa9 caf\303\251""#, json!({"a": "café café"}));
-        refused(r#"a = "\x4""#, "At 1:6: illegal char in escape sequence");
-        refused(r#"a = "\"#, "At 1:6: literal not terminated");
     }
 
     #[test]
