@@ -56,7 +56,10 @@ def certify(directory: Path, name: str, alternative_names: Sequence[str] = (), d
     """Writes NAME.pem and NAME.pem.key, and returns an agent's settings for them. Make "ca" first, which signs."""
     argv = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
     argv += ["-days", str(days), "-subj", f"/CN={name}", "-out", f"{name}.pem", "-keyout", f"{name}.pem.key"]
-    if name != "ca":
+    if name == "ca":
+        # Python's default context verifies strictly, and refuses a CA without this extension.
+        argv += ["-addext", "keyUsage=critical,digitalSignature,keyCertSign,cRLSign"]
+    else:
         argv += ["-CA", "ca.pem", "-CAkey", "ca.pem.key", "-addext", "basicConstraints=critical,CA:FALSE"]
         argv += ["-addext", "extendedKeyUsage=serverAuth,clientAuth"]
         argv += ["-addext", f"subjectAltName={','.join([f'DNS:{name}', *alternative_names])}"]

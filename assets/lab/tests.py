@@ -1,14 +1,19 @@
-"""Tests of the HTTP client, against a server on loopback."""
+"""Tests of the HTTP client and of the certificates, against servers on loopback."""
 
 import os
 import socket
+import ssl
 import subprocess
 import sys
+import tempfile
 import threading
 import unittest
+from http.client import HTTPSConnection
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
 from unittest import mock
 
+from lab.credentials import certify
 from lab.http_client import HTTP_ERRORS, Client, StatusError, embedded_in, fetch
 
 LIMIT_S = 60
@@ -72,3 +77,22 @@ class Requests(unittest.TestCase):
         script = f"from lab.http_client import fetch\nprint(fetch('PUT', '{self.url}/200', 7, timeout_s=60).json())"
         output = subprocess.check_output([sys.executable, "-Ic", embedded_in(script)], timeout=LIMIT_S)
         self.assertEqual(output, b"7\n")
+
+
+class Certificates(unittest.TestCase):
+    def test_default_context_accepts_a_certified_server(self) -> None:
+        directory = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        certify(directory, "ca")
+        files = certify(directory, "localhost")
+        serving = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+        serving.load_cert_chain(files["cert_file"], files["key_file"])
+        server = self.enterContext(ThreadingHTTPServer(("127.0.0.1", 0), Echo))
+        server.socket = serving.wrap_socket(server.socket, server_side=True)
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        self.addCleanup(server.shutdown)
+
+        context = ssl.create_default_context(cafile=files["ca_file"])
+        client = HTTPSConnection("localhost", server.server_port, timeout=LIMIT_S, context=context)
+        self.addCleanup(client.close)
+        client.request("PUT", "/200", b"hello")
+        self.assertEqual(client.getresponse().read(), b"hello")
