@@ -56,8 +56,10 @@ def report(child: Connection) -> float:
 
 def beside(case: str, at: Agent, work: Callable[[], object]) -> Samples:
     """Does the work while the probes run. Each probe is a process, so that the work's threads cannot delay it."""
-    pipes = {method: multiprocessing.Pipe() for method in ("PUT", "GET")}
-    children = [multiprocessing.Process(target=probe, args=(at.address, it, pipes[it][1])) for it in pipes]
+    # A child of the default fork server would have the network namespace and the cores of the first caller.
+    context = multiprocessing.get_context("spawn")
+    pipes = {method: context.Pipe() for method in ("PUT", "GET")}
+    children = [context.Process(target=probe, args=(at.address, it, pipes[it][1])) for it in pipes]
     writer, reader = (ours for ours, _ in pipes.values())
     try:
         for child in children:
