@@ -34,8 +34,8 @@ DEBIAN_PACKAGES = [
 GO_MODULE = "github.com/hashicorp/consul"
 GO_PACKAGES = ["api", "api/watch"]
 EXAMPLES = {name: Path(__file__).with_name("examples") / name for name in ("go", "spring")}
-# The version of Spring Cloud for each version of Spring Boot.
-SPRING_LINES = {"3.5.16": "2025.0.0", "4.2.0": "2026.0.0"}
+# The version of Spring Cloud for each version of Spring Boot. The first shows that the previous line works too.
+SPRING_LINES = {"3.5.16": "2025.0.0", "4.2.1": "2026.0.1"}
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "real-stack")
 
 

@@ -4,7 +4,7 @@
 	<parent>
 		<groupId>org.springframework.boot</groupId>
 		<artifactId>spring-boot-starter-parent</artifactId>
-		<version>4.2.0</version>
+		<version>4.2.1</version>
 		<relativePath/>
 	</parent>
 	<groupId>example</groupId>
@@ -12,8 +12,8 @@
 	<version>1</version>
 
 	<properties>
-		<java.version>17</java.version>
-		<spring-cloud.version>2026.0.0</spring-cloud.version>
+		<java.version>25</java.version>
+		<spring-cloud.version>2026.0.1</spring-cloud.version>
 	</properties>
 
 	<dependencyManagement>
@@ -46,6 +46,26 @@
 	<build>
 		<finalName>web</finalName>
 		<plugins>
+			<plugin>
+				<artifactId>maven-enforcer-plugin</artifactId>
+				<executions>
+					<execution>
+						<goals>
+							<goal>enforce</goal>
+						</goals>
+						<configuration>
+							<rules>
+								<requireMavenVersion>
+									<version>3.10</version>
+								</requireMavenVersion>
+								<requireJavaVersion>
+									<version>${java.version}</version>
+								</requireJavaVersion>
+							</rules>
+						</configuration>
+					</execution>
+				</executions>
+			</plugin>
 			<plugin>
 				<artifactId>maven-compiler-plugin</artifactId>
 				<configuration>
