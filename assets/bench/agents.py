@@ -20,9 +20,9 @@ from lab.launcher import ExitedError, Process, wait_for
 now = time.perf_counter
 
 # Each sample is a case, a metric with its unit, and a value.
-Samples = Iterator[tuple[str, str, float]]
+type Samples = Iterator[tuple[str, str, float]]
 # Values by case and metric, then by program.
-Table = dict[tuple[str, str], dict[str, list[float]]]
+type Table = dict[tuple[str, str], dict[str, list[float]]]
 
 
 class BenchError(Exception):

@@ -23,7 +23,7 @@ REQUESTS_MIN = 300
 CALLGRIND_CONFIG = {"performance": {"raft_multiplier": 10}}
 
 # Sends requests, checks the responses, and returns their number.
-Step = Callable[[], int]
+type Step = Callable[[], int]
 
 
 def counts(run: Run) -> Samples:

@@ -8,9 +8,9 @@ from pathlib import Path
 
 from bench.agents import Agent, BenchError, cpu_s
 
-Work = Callable[[], None]
+type Work = Callable[[], None]
 # Does the work, and returns the agents' totals meanwhile, by metric.
-Meter = Callable[[Sequence[Agent], Work], dict[str, float]]
+type Meter = Callable[[Sequence[Agent], Work], dict[str, float]]
 
 # mimalloc is linked statically and stripped, so its entry points are found by their machine code, as GCC 12 emits it
 # for x86-64. `objdump -d libmimalloc.a` shows that of another version.

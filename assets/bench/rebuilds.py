@@ -24,7 +24,7 @@ class Package:
     test_lines: int = 0
 
 
-Graph = dict[str, Package]
+type Graph = dict[str, Package]
 
 
 def git(*args: str) -> str:

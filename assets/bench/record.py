@@ -14,7 +14,7 @@ from lab.launcher import wait_for
 CHANGES = 5
 
 # Runs a step of the clients, and returns its figures.
-Step = Callable[[str], dict[str, float]]
+type Step = Callable[[str], dict[str, float]]
 
 
 @contextlib.contextmanager

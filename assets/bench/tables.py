@@ -11,9 +11,9 @@ from bench.probes import LONGEST
 from bench.replication import CONSISTENT, FOLLOWER, LEADER
 
 # The median of each figure, by program, benchmark, case and metric.
-Medians = Mapping[tuple[str, str, str, str], float]
+type Medians = Mapping[tuple[str, str, str, str], float]
 # Benchmark, case and metric, by the label of the row.
-Rows = dict[str, tuple[str, str, str]]
+type Rows = dict[str, tuple[str, str, str]]
 
 # The benchmarks that fill each table, by the name of its marker.
 SOURCES = {

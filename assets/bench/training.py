@@ -30,7 +30,7 @@ LISTS += ["/v1/catalog/services", "/v1/catalog/nodes", "/v1/catalog/service/web"
 QUESTIONS = [("web.service.consul", "SRV"), ("web.service.consul", "A"), ("web0.node.consul", "A")]
 
 # Returns the request with a given number.
-Request = Callable[[int], bytes]
+type Request = Callable[[int], bytes]
 
 
 def training(run: Run) -> Samples:

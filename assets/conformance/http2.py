@@ -18,7 +18,7 @@ END_STREAM, ACK, END_HEADERS = 1, 1, 4
 INITIAL_WINDOW_SIZE, CANCEL = 4, 8
 FRAME_BYTES_MAX, FIRST_WINDOW_BYTES = 16 << 10, 65_535
 
-Headers = list[tuple[str, str]]
+type Headers = list[tuple[str, str]]
 
 
 class ProtocolError(http.client.HTTPException):

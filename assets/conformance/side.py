@@ -341,7 +341,7 @@ class Side:
             status, headers, data = self.request(step)
         except ssl.SSLCertVerificationError as error:
             return Answer({"tls": f"the server is not trusted: {error.verify_message}"})
-        except (ssl.SSLError, ConnectionResetError, BrokenPipeError):
+        except ssl.SSLError, ConnectionResetError, BrokenPipeError:
             if step.tls is None:
                 raise
             # The TLS alert depends on the server's TLS library, so only the closed connection is compared.
@@ -486,6 +486,6 @@ def at_path(value: Any, path: str) -> Any:
     try:
         for key in path.split("."):
             value = value[int(key) if isinstance(value, list) else key]
-    except (LookupError, TypeError, ValueError):
+    except LookupError, TypeError, ValueError:
         return None
     return value

@@ -1,7 +1,5 @@
 """The steps that scenarios are written in. Calling one adds it to the scenario that is being loaded."""
 
-from __future__ import annotations
-
 import inspect
 import runpy
 from collections.abc import Callable, Mapping, Sequence
@@ -24,7 +22,7 @@ class Answer:
     trigger: Answer | None = None  # The answer of a `blocking` step's trigger, if that ran.
 
 
-Condition = Callable[[Answer], object]
+type Condition = Callable[[Answer], object]
 
 
 @dataclass(eq=False)

@@ -53,7 +53,7 @@ FAULTS = {
     "AuditEventsLost": {"quorate_audit_dropped": "0x29 1"},
 }
 # The alert that must fire, if any, and the values of the series that raise it.
-Case = tuple[str | None, dict[str, str]]
+type Case = tuple[str | None, dict[str, str]]
 BORDERLINE: list[Case] = [
     ("ServiceDegraded", instances(passing="0x30", warning="2x30")),
     ("ServiceDegraded", instances(passing="0x30", warning="1x30", critical="1x30")),
@@ -69,7 +69,7 @@ BORDERLINE: list[Case] = [
 DASHBOARD_SERIES = {"consul_acl_ResolveToken_count", "consul_acl_apply_count"}
 
 # A scraped series: its name, its labels and its value.
-Sample = tuple[str, str, str]
+type Sample = tuple[str, str, str]
 # Series that agents export only after a fault, because their labels name the fault. A scrape never has them.
 AFTER_A_FAULT: list[Sample] = [("quorate_raft_digest_differs", '{job="fra",server="server",table="kv"}', "0")]
 

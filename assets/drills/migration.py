@@ -24,7 +24,7 @@ RUN_SECONDS = 600
 EXIT_LOG_LINES = 40
 
 # The operator's commands, by flag.
-Commands = dict[str, str]
+type Commands = dict[str, str]
 
 
 class Site(Testbed):

@@ -125,7 +125,7 @@ def on_screen(site: Site, to: str) -> None:
         judge(site, "on the screen", to, subprocess.CompletedProcess([], 0, screen.text(), ""))
 
 
-Case = Callable[[Site, str], None]
+type Case = Callable[[Site, str], None]
 CASES: dict[str, Case] = {
     it.__name__.replace("_", "-"): it for it in (killed, interrupted, failing_commands, defeated_fence, on_screen)
 }

@@ -26,8 +26,8 @@ PUSH_PULL, COMPRESSED = b"\x06", b"\x09"
 KEY = "outsider"
 
 # Whether an attempt has succeeded, or None if its answer does not show that.
-Outcome = bool | None
-Attempt = Callable[[socket.socket, str], Outcome]
+type Outcome = bool | None
+type Attempt = Callable[[socket.socket, str], Outcome]
 
 
 @dataclass(frozen=True)
@@ -169,5 +169,5 @@ class Outsider:
                 return attempt(connection, self.cluster.datacenter)
         except TimeoutError:
             return None
-        except (ConnectionError, ssl.SSLError):
+        except ConnectionError, ssl.SSLError:
             return False

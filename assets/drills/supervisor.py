@@ -25,7 +25,7 @@ class Supervisor:
         self.ended = threading.Event()
         self.thread = threading.Thread(target=self.obey)
 
-    def __enter__(self) -> "Supervisor":
+    def __enter__(self) -> Supervisor:
         self.orders.mkdir(exist_ok=True)
         self.command.write_text(SCRIPT.format(orders=self.orders))
         self.command.chmod(0o755)

@@ -288,4 +288,4 @@ class Testbed(Cluster):
 
 
 # Makes a cluster of one of the programs, from its name and whether it is open.
-Maker = Callable[[str, bool], Testbed]
+type Maker = Callable[[str, bool], Testbed]

@@ -9,7 +9,6 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
-from typing import TypeVar
 
 from lab.cluster import until
 from lab.launcher import ExitedError
@@ -22,7 +21,6 @@ USUAL = ("client", "balancer", "tunnel")
 SETTINGS = {"autopilot": {"server_stabilization_time": "1s"}, "performance": {"leave_drain_time": "1s"}}
 
 Done = subprocess.CompletedProcess[str]
-T = TypeVar("T")
 
 
 class WrongError(Exception):
@@ -90,7 +88,7 @@ def recover(cluster: Testbed) -> None:
     cluster.settle()
 
 
-def drain(runs: queue.SimpleQueue[T]) -> Iterator[T]:
+def drain[T](runs: queue.SimpleQueue[T]) -> Iterator[T]:
     with contextlib.suppress(queue.Empty):
         while True:
             yield runs.get_nowait()

@@ -7,7 +7,7 @@ import json
 import os
 from collections.abc import Callable, Mapping, MutableMapping, Sequence
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from lab.http_client import HTTP_ERRORS, Client, Response
 from lab.launcher import WAIT_LIMIT_S, Launcher, Process, Settings, merged, wait_for
@@ -16,10 +16,8 @@ POLL_S = 0.3
 # The limit of a request that must succeed, and of one whose failure is an answer too.
 CALL_LIMIT_S, ASK_LIMIT_S = 60, 5
 
-T = TypeVar("T")
 
-
-def until(what: str, probe: Callable[[], T | None], seconds: float = WAIT_LIMIT_S) -> T:
+def until[T](what: str, probe: Callable[[], T | None], seconds: float = WAIT_LIMIT_S) -> T:
     return wait_for(what, probe, seconds, POLL_S)
 
 
@@ -121,7 +119,7 @@ class Cluster(Launcher):
         self.put("acl/policy", {"Name": policy, "Rules": rules})
         return str(self.put("acl/token", fields | {"Policies": [{"Name": policy}]})["SecretID"])
 
-    def eventually(self, what: str, probe: Callable[[], T | None], seconds: float = WAIT_LIMIT_S) -> T:
+    def eventually[T](self, what: str, probe: Callable[[], T | None], seconds: float = WAIT_LIMIT_S) -> T:
         """Waits as `until` does, but repeats a failed request, and raises `ExitedError` once a process has exited."""
 
         def checked() -> T | None:

@@ -8,7 +8,6 @@ and no packet leaves a lab. The kernel holds all state.
 
 import argparse
 import contextlib
-import ctypes
 import heapq
 import itertools
 import json
@@ -133,8 +132,10 @@ class Lab:
 
         def from_inside() -> socket.socket:
             with Path("/run/netns", self.namespace(host)).open() as namespace:
-                if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), 0):
-                    raise LabError(f"cannot enter {host}: {os.strerror(ctypes.get_errno())}")
+                try:
+                    os.setns(namespace, os.CLONE_NEWNET)
+                except OSError as error:
+                    raise LabError(f"cannot enter {host}: {error.strerror}") from error
             return create()
 
         # `setns` affects only its thread, so a short-lived one enters the namespace and the caller stays outside.

@@ -1,6 +1,7 @@
 """The HTTP client of all Python under assets. It uses no proxy, follows no redirect, and repeats no request.
 
 This file imports only the standard library, so that `embedded_in` can put it into a script for `python3 -c`.
+That may be Debian's Python 3.11.
 """
 
 import contextlib

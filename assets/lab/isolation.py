@@ -1,13 +1,11 @@
 """A private loopback for programs that start agents on Consul's default ports."""
 
-import ctypes
 import os
 import re
 import subprocess
 import sys
 
 MARK = "QUORATE_ISOLATED"
-CLONE_NEWNET = 0x40000000
 
 
 def isolate() -> None:
@@ -24,8 +22,10 @@ def isolate() -> None:
 
 def isolate_thread() -> None:
     """Gives this thread, and the threads and processes that it starts, a new loopback. Call `isolate` first."""
-    if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNET):
-        raise OSError(ctypes.get_errno(), "cannot create a network namespace")
+    try:
+        os.unshare(os.CLONE_NEWNET)
+    except OSError as error:
+        raise OSError(error.errno, "cannot create a network namespace") from error
     bring_up_loopback()
 
 

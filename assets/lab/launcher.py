@@ -12,7 +12,7 @@ import tempfile
 import time
 from collections.abc import Callable, MutableMapping, Sequence
 from pathlib import Path
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 # The limits are far above what a busy machine needs.
 WAIT_LIMIT_S, STOP_LIMIT_S = 90, 60
@@ -21,8 +21,7 @@ LOG_TAIL_LINES = 12
 CODES_AFTER_SIGNAL = (0, 1, -signal.SIGINT, -signal.SIGTERM, -signal.SIGKILL)
 
 Process = subprocess.Popen[bytes]
-Settings = dict[str, Any]
-T = TypeVar("T")
+type Settings = dict[str, Any]
 
 
 class ExitedError(Exception):
@@ -114,7 +113,7 @@ class Launcher:
         return "\n".join(line[:400] for line in self.log(name).splitlines()[-lines:])
 
 
-def wait_for(
+def wait_for[T](
     what: str,
     probe: Callable[[], T | None],
     limit_s: float = WAIT_LIMIT_S,

@@ -2,17 +2,14 @@
 
 from collections.abc import Callable, Iterator, Sequence
 from itertools import islice
-from typing import TypeVar
-
-T = TypeVar("T")
 
 # A function that yields smaller variants of a case, the most reduced first.
-Simplify = Callable[[T], Iterator[T]]
+type Simplify[T] = Callable[[T], Iterator[T]]
 # A function that tries some cases side by side, and returns one that fails, cut after its failing step.
-FindFailure = Callable[[Sequence[T]], T | None]
+type FindFailure[T] = Callable[[Sequence[T]], T | None]
 
 
-def without_spans(items: Sequence[T]) -> Iterator[tuple[T, ...]]:
+def without_spans[T](items: Sequence[T]) -> Iterator[tuple[T, ...]]:
     """Leaves out all items, then each half, each quarter, and at last each single item."""
     size = len(items)
     while size:
@@ -21,7 +18,7 @@ def without_spans(items: Sequence[T]) -> Iterator[tuple[T, ...]]:
         size //= 2
 
 
-def shrink(case: T, passes: Sequence[Simplify[T]], find_failure: FindFailure[T], batch: int, runs_max: int) -> T:
+def shrink[T](case: T, passes: Sequence[Simplify[T]], find_failure: FindFailure[T], batch: int, runs_max: int) -> T:
     tried = {repr(case)}
     for simplify in passes:
         while len(tried) <= runs_max:

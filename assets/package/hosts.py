@@ -174,7 +174,7 @@ def dnsmasq(machine: Machine, manual: Manual) -> None:
     forward(machine, manual, "dnsmasq", "/etc/dnsmasq.d/", "server=/consul/", "dig +short @127.0.0.1")
 
 
-Check = Callable[[Machine, Manual], None]
+type Check = Callable[[Machine, Manual], None]
 CHECKS: dict[str, Check] = {
     it.__name__.replace("_", "-"): it
     for it in (package, paths, certificates, recorder_after_migration, resolved, unbound, dnsmasq, tarball)

@@ -39,7 +39,7 @@ class Style:
     # The SGR codes that are on: 1 bold, 2 dim, 4 underlined, 7 reversed.
     attributes: frozenset[int] = frozenset()
 
-    def after(self, codes: list[int]) -> "Style":
+    def after(self, codes: list[int]) -> Style:
         """Returns the style after the parameters of an SGR sequence."""
         match codes:
             case []:

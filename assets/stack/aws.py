@@ -16,7 +16,7 @@ ARN = "arn:aws:iam::123456789012"
 LOGIN = f"""agent login -method aws -token-sink-file consul.token -aws-region {REGION}
     -aws-sts-endpoint {URL} -aws-iam-endpoint {URL}"""
 PAGE_SIZE = 200
-Keys = dict[str, str]
+type Keys = dict[str, str]
 
 
 def call(service: str, body: object, headers: dict[str, str]) -> str:

@@ -14,7 +14,7 @@ MODES = ("", "?index=1&near=_agent", "?consistent", "?consistent&index=1")
 REPEATS = 2
 REFUSED = 403
 
-Rows = dict[str, list[str]]
+type Rows = dict[str, list[str]]
 
 
 def in_mixed_cluster(old: str, new: str) -> Iterator[str | None]:

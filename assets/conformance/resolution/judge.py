@@ -13,7 +13,7 @@ FEW, MANY = 9, 200
 FIRST = 2
 COUNTS = "instances", "addressed"
 
-Ask = Callable[[Question], Reply]
+type Ask = Callable[[Question], Reply]
 
 
 def readable(question: Question, reply: Reply) -> Reply:

@@ -28,7 +28,7 @@ RUNS_MAX = 6
 LINES_MAX = 8
 INTERRUPTED = threading.Event()
 
-Run = Callable[[Case, Sequence[Dispute]], Outcome]
+type Run = Callable[[Case, Sequence[Dispute]], Outcome]
 
 
 def parse() -> argparse.Namespace:

@@ -28,7 +28,7 @@ SECRETS = {
 }
 RESOURCES = ('service "web"', 'service "db"', 'node_prefix ""', 'key_prefix "a"', 'session_prefix ""')
 
-Body = dict[str, Any]
+type Body = dict[str, Any]
 
 
 @dataclass(frozen=True)
@@ -99,7 +99,9 @@ class Draw:
 
     def register_service(self) -> Step:
         checks = [self.probe() | self.some(CheckID=name) for name in self.few(CHECK_IDS)]
-        body = self.service() | self.pick([{"Check": self.probe()}, {"Checks": checks}])
+        service = self.service()
+        forms: list[Body] = [{"Check": self.probe()}, {"Checks": checks}]
+        body = service | self.pick(forms)
         query = "?replace-existing-checks" if self.chance(0.25) else ""
         return self.step("PUT", f"agent/service/register{query}", body)
 

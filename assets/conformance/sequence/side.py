@@ -47,7 +47,7 @@ QUESTIONS = (
     (f"{EXTERNAL_NODES[0]}.node.consul", "A"),
 )
 
-Observation = dict[str, Any]
+type Observation = dict[str, Any]
 
 
 class SequenceSide(Cluster):

@@ -28,7 +28,7 @@ LINES_MAX = 6
 COUNT = 24
 INTERRUPTED = threading.Event()
 
-Run = Callable[[Case, float], Outcome]
+type Run = Callable[[Case, float], Outcome]
 
 
 def parse() -> argparse.Namespace:

@@ -48,7 +48,7 @@ SETTINGS = (
     "RetryJoinLAN",
 )
 
-Observation = dict[str, Any]
+type Observation = dict[str, Any]
 
 
 class Host:
@@ -266,7 +266,7 @@ class Host:
         try:
             with socket.create_connection((self.ports[port], port), LIMIT_S) as plain, context.wrap_socket(plain):
                 return True
-        except (ssl.SSLError, ConnectionError):
+        except ssl.SSLError, ConnectionError:
             return False
 
     def observe_agent(self) -> Observation:

@@ -11,7 +11,6 @@ from contextlib import ExitStack
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 from conformance import later, normalise
 from conformance.start.generate import Case, Step
@@ -22,8 +21,6 @@ from lab.isolation import isolate_thread
 HERE = Path(__file__).resolve().parent
 PAUSE_S = 0.25
 ADDITIONS = later.load((HERE.parent / "later.toml").read_text())
-
-T = TypeVar("T")
 
 
 @dataclass
@@ -94,7 +91,7 @@ class Pair:
             stack.callback(host.close)
             self.sides.append((thread, host))
 
-    def each(self, theirs: Callable[[Host], T], ours: Callable[[Host], T] | None = None) -> tuple[T, T]:
+    def each[T](self, theirs: Callable[[Host], T], ours: Callable[[Host], T] | None = None) -> tuple[T, T]:
         actions = theirs, ours or theirs
         first, second = (thread.submit(act, host) for (thread, host), act in zip(self.sides, actions, strict=True))
         # Waits for the second thread, since an error of the first would close the hosts while that one runs.

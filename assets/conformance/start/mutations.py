@@ -14,7 +14,7 @@ USER = 65534
 # A suffix that lets a dict hold a key twice. The suffix is removed when the document is written.
 TWIN = "\0"
 
-Pointer = tuple[str | int, ...]
+type Pointer = tuple[str | int, ...]
 
 
 @dataclass(frozen=True)

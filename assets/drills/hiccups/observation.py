@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass
-from typing import Generic, Self, TypeVar
+from typing import Self
 
 from lab.cluster import until
 from lab.credentials import secret
@@ -29,8 +29,6 @@ CALM_S = 5
 # An OPT record for 4,096 bytes. Without it an answer has only three instances.
 EDNS = bytes.fromhex("00 0029 1000 00000000 0000")
 
-T = TypeVar("T")
-
 
 @dataclass(frozen=True)
 class Write:
@@ -40,7 +38,7 @@ class Write:
     error: str
 
 
-class Series(Generic[T]):
+class Series[T]:
     """Makes requests at a fixed rate. None waits for another, so a request that hangs hides no later one."""
 
     def __init__(self, request: Callable[[], T], per_second: int, limit_s: float) -> None:

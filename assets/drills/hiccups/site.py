@@ -127,4 +127,6 @@ class Site(Testbed):
 
     def read(self, path: str) -> list[Settings]:
         """Returns the entries below a path of the KV store, by a consistent read."""
-        return until(f"the keys of {path}", lambda: self.ask(f"kv/{path}?recurse&consistent", self.resolving_client))
+        target = f"kv/{path}?recurse&consistent"
+        entries: list[Settings] = until(f"the keys of {path}", lambda: self.ask(target, self.resolving_client))
+        return entries

@@ -28,7 +28,7 @@ POLL_S = 0.1
 CHECKS_POLL_S = 1
 NO_ANSWER = "no answer in time"
 
-Request = Callable[[int], Awaitable[None]]
+type Request = Callable[[int], Awaitable[None]]
 
 
 def reason(error: Exception) -> str:

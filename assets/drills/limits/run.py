@@ -22,7 +22,7 @@ from .plan import FULL, KINDS, SMALL, Size
 from .site import Site
 
 # Holds the outcome of each phase that was measured, by size and program.
-Results = dict[tuple[Size, str], dict[str, Outcome]]
+type Results = dict[tuple[Size, str], dict[str, Outcome]]
 
 
 def measure(site: Site, phase: Phase) -> Outcome:

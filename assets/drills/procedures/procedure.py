@@ -20,7 +20,7 @@ BY_HAND = "migrate#by-hand"
 NEW_SERVERS = "operations#restore-on-new-servers"
 UPGRADE = "operations#upgrade"
 
-Script = Callable[[Reader], None]
+type Script = Callable[[Reader], None]
 
 
 @dataclass(frozen=True)

@@ -9,7 +9,7 @@ from lab.credentials import secret
 from .model import Agent, hosts_of
 from .site import Site
 
-Probe = Callable[[], bool]
+type Probe = Callable[[], bool]
 
 
 @dataclass(frozen=True)

@@ -32,7 +32,7 @@ class Step:
         return [word for word in self.words if HOST.fullmatch(word)]
 
 
-Steps = tuple[Step, ...]
+type Steps = tuple[Step, ...]
 
 
 def parse(text: str) -> Steps:
@@ -130,7 +130,7 @@ class World:
             raise InvalidStepError(f"cannot {step}: {error}") from None
 
 
-Operation = Callable[[World, Step], None]
+type Operation = Callable[[World, Step], None]
 
 
 def after(steps: Iterable[Step]) -> World:

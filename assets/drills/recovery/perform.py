@@ -12,7 +12,6 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import TypeVar
 
 from lab.credentials import RULES, TOKEN, secret
 from lab.launcher import STOP_LIMIT_S, Settings
@@ -32,8 +31,6 @@ JOIN_ADVICE = re.compile(r"run `agent join \S+` on (\S+ at \S+)")
 # What Quorate and Consul log when a server meets s1.
 MET_S1 = re.compile(r"shut out a server of another cluster|EventMemberJoin: s1 ")
 
-T = TypeVar("T")
-
 
 class ObstacleError(Exception):
     """A step cannot be done, so the sequence ends."""
@@ -44,7 +41,7 @@ def pause(seconds: float) -> None:
         raise KeyboardInterrupt
 
 
-def insist(what: str, attempt: Callable[[], T | None], limit_s: float) -> T:
+def insist[T](what: str, attempt: Callable[[], T | None], limit_s: float) -> T:
     deadline = time.monotonic() + limit_s
     while not (result := attempt()):
         if time.monotonic() > deadline:

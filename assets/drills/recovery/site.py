@@ -143,7 +143,7 @@ class Site(Testbed):
             with self.lab.connect(self.places[host], 8600, REQUEST_S) as connection:
                 connection.sendall(struct.pack("!H", len(query)) + query)
                 _length, _id, _flags, _questions, answers = struct.unpack("!5H", connection.makefile("rb").read(10))
-        except (OSError, struct.error):
+        except OSError, struct.error:
             return False
         return bool(answers)
 

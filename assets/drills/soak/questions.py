@@ -11,7 +11,7 @@ from .churn import Round, round_of
 # A killed member takes a jump to fail, one to be reaped, and one more if an election has delayed either.
 GRACE_ROUNDS = 3
 
-Question = Callable[[Round], object]
+type Question = Callable[[Round], object]
 
 
 def lasting(names: Iterable[str], current: Round) -> list[str]:
