@@ -10,10 +10,14 @@ jobs:
   # These steps compile nothing but cargo-deny.
   sources:
     runs-on: ubuntu-latest
-    container: rust:1.95.0-bookworm
+    container: rust:1.100.1-bookworm
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@v7
+      - uses: ./.github/actions/python
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - run: git config --global --add safe.directory "$PWD"
       - uses: actions/cache@v5
         with:
@@ -24,7 +28,7 @@ jobs:
 
   lints:
     runs-on: ubuntu-latest
-    container: rust:1.95.0-bookworm
+    container: rust:1.100.1-bookworm
     timeout-minutes: 40
     steps:
       - uses: actions/checkout@v7
@@ -35,11 +39,15 @@ jobs:
     runs-on: ubuntu-latest
     # Network namespaces need a privileged root.
     container: &privileged
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       options: --privileged --init
     timeout-minutes: 180
     steps:
       - uses: actions/checkout@v7
+      - uses: ./.github/actions/python
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - run: git config --global --add safe.directory "$PWD"
       - uses: Swatinem/rust-cache@v2
         with:
@@ -48,10 +56,11 @@ jobs:
 
   planted:
     runs-on: ubuntu-latest
-    container: rust:1.95.0-bookworm
+    container: rust:1.100.1-bookworm
     timeout-minutes: 100
     steps:
       - uses: actions/checkout@v7
+      - uses: ./.github/actions/python
       - run: git config --global --add safe.directory "$PWD"
       - uses: Swatinem/rust-cache@v2
       - run: .ci/run planted
@@ -62,6 +71,7 @@ jobs:
     timeout-minutes: 95
     steps:
       - uses: actions/checkout@v7
+      - uses: ./.github/actions/python
       - uses: Swatinem/rust-cache@v2
       - run: .ci/run release operations package
       - uses: actions/upload-artifact@v6
@@ -85,10 +95,11 @@ jobs:
         shell: bash
     steps:
       - uses: actions/checkout@v7
+      - uses: ./.github/actions/python
       - run: docker build -t quorate -f assets/package/Containerfile --build-arg BASE=${{ matrix.base }} .
       - run: docker image ls quorate
       - run: docker pull consul:1.8
-      - run: sudo env PYTHONPATH=assets QUORATE_CONSUL_IMAGE=consul:1.8 python3 -B -m package.image
+      - run: sudo env "PATH=$PATH" PYTHONPATH=assets QUORATE_CONSUL_IMAGE=consul:1.8 python3 -B -m package.image
       - name: Run compose.yaml, and replace its containers
         env:
           COMPOSE_FILE: assets/deploy/compose.yaml
@@ -114,6 +125,7 @@ jobs:
     timeout-minutes: 75
     steps:
       - uses: actions/checkout@v7
+      - uses: ./.github/actions/python
       - if: matrix.steps == 'cloud'
         uses: mamba-org/setup-micromamba@v2
       - if: matrix.steps == 'clients'
@@ -121,6 +133,15 @@ jobs:
         with:
           go-version-file: assets/stack/examples/go/go.mod
           cache-dependency-path: assets/stack/examples/go/go.sum
+      - if: matrix.steps == 'clients'
+        uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 25
+      - if: matrix.steps == 'clients'
+        uses: stCarolas/setup-maven@v5
+        with:
+          maven-version: 3.10.3
       - uses: actions/download-artifact@v7
         with:
           name: programs
@@ -135,7 +156,7 @@ jobs:
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v7
-      - run: rustup toolchain install 1.95.0 --profile minimal && rustup default 1.95.0
+      - run: rustup toolchain install 1.100.1 --profile minimal && rustup default 1.100.1
       - uses: Swatinem/rust-cache@v2
       - run: >-
           cargo test --locked --workspace --lib --bins --no-fail-fast
@@ -156,6 +177,6 @@ jobs:
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@v7
-      - run: rustup toolchain install 1.95.0 --profile minimal && rustup default 1.95.0
+      - run: rustup toolchain install 1.100.1 --profile minimal && rustup default 1.100.1
       - uses: Swatinem/rust-cache@v2
       - run: cargo run --locked -p console --no-default-features -- --version

@@ -17,11 +17,11 @@ jobs:
         run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.12"
+          python-version-file: .python-version
       - name: Install the tools
         run: |
-          rustup toolchain install 1.95.0 --profile minimal --target x86_64-unknown-linux-musl,aarch64-unknown-linux-musl
-          rustup default 1.95.0
+          rustup toolchain install 1.100.1 --profile minimal --target x86_64-unknown-linux-musl,aarch64-unknown-linux-musl
+          rustup default 1.100.1
           pip install -r assets/package/requirements.txt
           sudo apt-get update
           sudo apt-get install -y qemu-user

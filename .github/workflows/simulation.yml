@@ -9,7 +9,7 @@ permissions:
 jobs:
   operations:
     runs-on: ubuntu-latest
-    container: rust:1.95.0-bookworm
+    container: rust:1.100.1-bookworm
     timeout-minutes: 180
     env:
       # Asserts the invariants of store, gossip and cache.
@@ -30,7 +30,7 @@ jobs:
 
   nemesis:
     runs-on: ubuntu-latest
-    container: rust:1.95.0-bookworm
+    container: rust:1.100.1-bookworm
     timeout-minutes: 180
     steps:
       - uses: actions/checkout@v7
