@@ -53,7 +53,7 @@ impl Backend {
             let wait = self.options().wait(options.wait);
             let stored_change = async {
                 let options = ReadOptions { min_index: stored_index, wait, ..ReadOptions::STALE };
-                if !self.servers_store_coordinates() || self.call(ListCoordinates, options).await.is_err() {
+                if self.call(ListCoordinates, options).await.is_err() {
                     pending::<()>().await;
                 }
             };
@@ -81,11 +81,7 @@ impl Backend {
         };
         match member {
             Some(name) => lan.set_coordinate(name, coordinate).await,
-            None if self.is_remote() || self.servers_store_coordinates() => {
-                self.write(entry(node.to_owned(), coordinate).into()).await?;
-            }
-            // Monitors repeat their updates, so one that the servers cannot store yet is dropped.
-            None => {}
+            None => drop(self.write(entry(node.to_owned(), coordinate).into()).await?),
         }
         Ok(())
     }
