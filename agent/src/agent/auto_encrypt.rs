@@ -286,5 +286,5 @@ impl Client {
 
 /// Returns a random number from 0 up to 1.
 fn random_share() -> f64 {
-    rand::Rng::random(&mut <rand::rngs::SmallRng as rand::SeedableRng>::from_os_rng())
+    rand::RngExt::random(&mut rand::make_rng::<rand::rngs::SmallRng>())
 }

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use agent_backend::Backend;
 use agent_gossip::Gossip;
+use rand::RngExt;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
 use tokio_util::sync::CancellationToken;
 
 /// The shortest pause between two coordinate updates, as in Consul. A random time of up to the same length is added.
@@ -14,7 +14,7 @@ const INTERVAL: Duration = Duration::from_secs(15);
 const UPDATES_PER_SECOND: usize = 64;
 
 pub(super) async fn run(lan: Gossip, backend: Backend, node: String, end: CancellationToken) {
-    let mut rng = SmallRng::from_os_rng();
+    let mut rng: SmallRng = rand::make_rng();
     let members = lan.members();
     let is_passive = super::identity::is_passive(&lan);
     loop {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use hickory_proto::op::Message;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::runtime::Runtime;
 
 use crate::dns::{Served, over, questions, serve};

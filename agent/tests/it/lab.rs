@@ -83,7 +83,7 @@ fn machines() -> Vec<(&'static str, &'static str)> {
     let text = include_str!("../../../Vagrantfile");
     let table = text.lines().find_map(|line| line.strip_prefix("MACHINES = {")).expect("the machines");
     let words: Vec<_> = table.split('"').skip(1).step_by(2).collect();
-    words.chunks_exact(2).map(|pair| (pair[0], pair[1])).collect()
+    words.as_chunks().0.iter().map(|&[name, address]| (name, address)).collect()
 }
 
 #[test]

@@ -239,11 +239,11 @@ fn copies_that_are_recovered_at_new_addresses_are_a_cluster_of_their_own() {
     write(&staging[0], "staging", 5);
     assert_eq!(cluster_id(&copies[0].0), cluster_id(&copies[1].0));
     assert_ne!(cluster_id(&copies[0].0), production_id);
-    for at in 0..3 {
-        cluster.servers[at].stop(Signal::TERM);
-        cluster.servers[at].start_again();
-        write(&cluster.servers[at], &format!("round-{at}"), 1);
-        assert_eq!(cluster.servers[at].get("/v1/kv/staging/0?consistent").status, 404);
+    for (at, server) in cluster.servers.iter_mut().enumerate() {
+        server.stop(Signal::TERM);
+        server.start_again();
+        write(server, &format!("round-{at}"), 1);
+        assert_eq!(server.get("/v1/kv/staging/0?consistent").status, 404);
     }
     has(&staging[1], "before", 3, "");
 }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use rand::Rng;
+use rand::RngExt;
 
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 pub(crate) const LONGEST_PAUSE: Duration = Duration::from_secs(30);
@@ -17,7 +17,7 @@ pub(crate) struct Backoff {
 impl Backoff {
     /// Counts a failure and returns the pause before the next attempt: 50 to 100 % of the current step, which never
     /// exceeds `longest`.
-    pub(crate) fn failed(&mut self, rng: &mut impl Rng, longest: Duration) -> Duration {
+    pub(crate) fn failed(&mut self, rng: &mut impl RngExt, longest: Duration) -> Duration {
         let step = shared_time::backoff(FIRST_PAUSE, longest, self.failures);
         self.failures = self.failures.saturating_add(1);
         step.mul_f64(rng.random_range(0.5..=1.0))

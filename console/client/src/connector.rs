@@ -6,7 +6,6 @@ use std::time::Duration;
 use console_platform::clock;
 use console_ui::connection::{AgentKind, ConnectionError, ConnectionState, Route};
 use console_ui::msg::Msg;
-use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use shared_api::address;
 use shared_events::Level;
@@ -58,7 +57,7 @@ impl Connector {
             balanced_nodes: BTreeSet::new(),
             backoff: Backoff::default(),
             last_failure: None,
-            rng: SmallRng::from_os_rng(),
+            rng: rand::make_rng::<SmallRng>(),
             position: StreamPosition::default(),
             elections_position: StreamPosition::default(),
         }

@@ -9,7 +9,6 @@ use console_ui::kind::ObjectKind;
 use console_ui::msg::{PollError, Source};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use shared_client::Answer;
 use tokio::time::{Instant, timeout};
@@ -66,7 +65,7 @@ pub(crate) fn follow(session: &AgentSession, selected: Lines) -> BoxFuture<'_, C
     async move {
         session.attributable(Source::Monitor).await;
         let mut backoff = Backoff::default();
-        let mut rng = SmallRng::from_os_rng();
+        let mut rng: SmallRng = rand::make_rng();
         let mut refresh = session.refresh_signal();
         loop {
             let stream = match open(session).await {
@@ -231,7 +230,8 @@ mod tests {
 
     #[test]
     fn stream_that_the_write_timeout_ended_is_opened_again_at_once() {
-        let after = |lasted| pause(Ok(lasted), &mut Backoff::default(), &mut SmallRng::seed_from_u64(1));
+        let after =
+            |lasted| pause(Ok(lasted), &mut Backoff::default(), &mut <SmallRng as rand::SeedableRng>::seed_from_u64(1));
         assert_eq!(after(Duration::from_secs(30)), Some(Duration::ZERO));
         assert!(after(Duration::from_millis(5)) >= Some(Duration::from_millis(500)), "no busy loop");
     }

@@ -8,7 +8,6 @@ use console_ui::msg::Msg;
 use console_ui::node_agent::{Attempt, WayError};
 use console_ui::subjects::events::node_log::{Link, LogReport, LogWatch};
 use console_ui::subjects::events::state::level_word;
-use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use shared_client::{Client, Settings};
 use shared_events::{Body, Event, LogEvent};
@@ -57,7 +56,7 @@ struct Follower {
 impl Follower {
     async fn run(self) {
         let mut backoff = Backoff::default();
-        let mut rng = SmallRng::from_os_rng();
+        let mut rng: SmallRng = rand::make_rng();
         loop {
             let failures = self.follow_each_way().await;
             self.report(LogReport::Link(Link::Failed(failures))).await;

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use console_ui::connection::ConnectionError;
 use console_ui::msg::{PollError, Source};
-use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use tokio::sync::watch::Receiver;
 
@@ -32,7 +31,7 @@ pub(crate) struct PollTimer {
 impl PollTimer {
     pub(crate) fn new(session: &AgentSession, source: Source, period: Duration) -> Self {
         let backoff = Backoff::default();
-        let rng = SmallRng::from_os_rng();
+        let rng: SmallRng = rand::make_rng();
         let configured = session.period(source);
         Self {
             source,

@@ -8,8 +8,8 @@ use console_ui::connection::{ConnectionError, Identity, Route};
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
+use rand::RngExt;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
 use serde_json::Value;
 use shared_api::address;
 use shared_client::{BALANCER_ATTEMPTS_MAX, Client};
@@ -95,7 +95,7 @@ pub(crate) async fn takes_node_names(client: &Client, node: &str) -> Result<bool
 
 /// Asks a balancer until this node answers.
 pub(crate) async fn sample_node(balancer: &Client, node: &str) -> Result<Sample, ConnectionError> {
-    let mut rng = SmallRng::from_os_rng();
+    let mut rng: SmallRng = rand::make_rng();
     let attempts = async {
         let mut others = Vec::new();
         for _ in 0..BALANCER_ATTEMPTS_MAX {

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use console_plan::object::{Content, Kind, Name, Stored};
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 use shared_cluster::service_impact::Visibility;
 

@@ -236,8 +236,7 @@ impl Recording {
         let mut model = self.empty_model(segment);
         let mut start = Some(Start { retention: Retention::All, earlier: self.earlier_events(first, segment) });
         let mut omitted = Omitted::default();
-        for at in first..=segment {
-            let (path, header) = &self.segments[at];
+        for (at, (path, header)) in self.segments.iter().enumerate().take(segment + 1).skip(first) {
             let read = play(&mut model, path, header, start.take().as_ref());
             // A segment that cannot be read must not hide the one that was asked for.
             if let Err(error) = read.map(|found| omitted = omitted.and(found))

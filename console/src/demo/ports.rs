@@ -3,8 +3,8 @@
 use std::net::{Ipv4Addr, SocketAddrV4, TcpListener, UdpSocket};
 
 use color_eyre::eyre::{Result, eyre};
+use rand::RngExt;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
 
 /// The address and ports of one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,7 +21,7 @@ impl Ports {
     /// Gives each node its own loopback address with Consul's default ports. Systems other than Linux only have
     /// 127.0.0.1; there the nodes get random ports.
     pub(super) fn find_free(count: u8) -> Result<Vec<Self>> {
-        let mut rng = SmallRng::from_os_rng();
+        let mut rng: SmallRng = rand::make_rng();
         let attempts = if cfg!(target_os = "linux") { 16 } else { 0 };
         for _ in 0..attempts {
             let second = rng.random_range(64..=254);

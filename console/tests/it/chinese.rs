@@ -17,7 +17,7 @@ fn chinese_screens_keep_their_frames() {
     for keys in ["1", "2", "3", "4", "5", "6", "7", "8", "9", "0", "?"] {
         console.press(keys);
         console.wait_until("a Chinese screen with straight frames", |screen| {
-            let rows = 3..screen.size().0 - 2;
+            let rows = 3..screen.size().0.get() - 2;
             let right = |row: u16| screen.cell(row, 119).map_or("", vt100::Cell::contents);
             let is_framed = rows.clone().filter(|row| right(*row) == "│").count() > 5;
             let is_straight = rows.clone().all(|row| ["│", "┐", "┘", "╕", "", " "].contains(&right(row)));

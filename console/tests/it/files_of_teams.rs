@@ -16,7 +16,7 @@ use console_plan::object::{Name, State};
 use console_platform::executor::Executor;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 use shared_client::Client;
 
@@ -39,7 +39,7 @@ fn export_edit_and_apply(agent: &DevAgent, seed: u64) -> bool {
     let state = || executor.block_on(keys::under(&client, &format!("{seed}/"))).expect("the keys").state;
     let holder = session(agent);
     let interfere = |rng: &mut SmallRng, count: usize| {
-        for key in KEYS.choose_multiple(rng, count) {
+        for key in KEYS.sample(rng, count) {
             let lock = if rng.random_bool(0.2) { format!("?acquire={holder}") } else { String::new() };
             agent.put(&format!("kv/{seed}/{key}{lock}"), &rng.random::<u32>().to_string());
         }

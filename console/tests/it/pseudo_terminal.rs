@@ -3,6 +3,7 @@
 #![expect(clippy::disallowed_methods, reason = "how long to wait is nobody else's business here")]
 
 use std::io::{Read, Write};
+use std::num::NonZeroU16;
 use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant};
@@ -74,8 +75,7 @@ impl Launch<'_> {
             command.env(name, value);
         }
         let modes = modes(&*pair.master);
-        let screen =
-            Arc::new(TerminalScreen { parser: Mutex::new(vt100::Parser::new(36, 120, 0)), changed: Condvar::new() });
+        let screen = Arc::new(TerminalScreen { parser: Mutex::new(emulator()), changed: Condvar::new() });
         let keys = Arc::new(Mutex::new(pair.master.take_writer().expect("a keyboard")));
         let mut reader = pair.master.try_clone_reader().expect("a screen");
         let shared_screen = screen.clone();
@@ -189,7 +189,7 @@ impl Console {
 
     pub(crate) fn resize(&self, rows: u16, cols: u16) {
         // Keep at least two rows: with one, the emulator panics when a line of the previous, wider frame wraps.
-        self.screen.parser.lock().expect("no panic").screen_mut().set_size(rows.max(2), cols);
+        self.screen.parser.lock().expect("no panic").screen_mut().set_size(cells(rows.max(2)), cells(cols));
         self.terminal.resize(PtySize { rows, cols, pixel_width: 0, pixel_height: 0 }).expect("another size");
     }
 
@@ -253,4 +253,13 @@ pub(crate) fn eventually(what: &str, holds: impl Fn() -> bool) {
         assert!(Instant::now() < end, "waited for {what}");
         std::thread::sleep(POLL_INTERVAL);
     }
+}
+
+/// An empty screen of the size with which each console starts.
+pub(crate) fn emulator() -> vt100::Parser {
+    vt100::Parser::new(cells(36), cells(120), 0)
+}
+
+fn cells(count: u16) -> NonZeroU16 {
+    NonZeroU16::new(count).expect("at least one cell")
 }

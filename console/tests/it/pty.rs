@@ -147,7 +147,7 @@ fn closed_window_leaves_no_failure_report() {
     drop(pair.slave);
     let (sender, receiver) = std::sync::mpsc::channel();
     std::thread::spawn(move || {
-        let mut parser = vt100::Parser::new(36, 120, 0);
+        let mut parser = crate::pseudo_terminal::emulator();
         let mut buffer = [0; 4_096];
         while !parser.screen().contents().contains("srv-1") {
             match reader.read(&mut buffer) {

@@ -13,7 +13,7 @@ use console_recording::{Recording, Redactor};
 use console_ui::model::Model;
 use console_ui::subjects::events::state::{Entry, Kind};
 use console_ui::subjects::metrics::state::INTERVAL_S;
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Html, html};
 use shared_api::conditions::Severity;
 use shared_cluster::election::Election;
 use shared_cluster::mark::Mark;
@@ -71,7 +71,7 @@ pub fn write(target: &Target, recordings: &[PathBuf], options: &Options) -> Resu
     Ok(Report { text: format!("{path}\n"), code: 0 })
 }
 
-fn page(model: &Model, findings: &[Finding], start: WallTime, source: &str, redactor: &Redactor) -> Markup {
+fn page(model: &Model, findings: &[Finding], start: WallTime, source: &str, redactor: &Redactor) -> Html {
     let title = format!("Cluster report: {}", model.cluster.datacenter.as_deref().unwrap_or("?"));
     let elections: Vec<&Election> =
         model.cluster.raft.elections.newest().filter(|election| election.until >= start).collect();
@@ -91,7 +91,7 @@ fn page(model: &Model, findings: &[Finding], start: WallTime, source: &str, reda
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 meta http-equiv="Content-Security-Policy" content="default-src 'none'; style-src 'unsafe-inline'";
                 title { (title) }
-                style { (PreEscaped(STYLE)) }
+                style { (Html::from_already_escaped_const(STYLE)) }
             }
             body {
                 h1 { (title) }
@@ -129,8 +129,8 @@ fn time(at: WallTime) -> String {
     at.to_string().split('.').next().unwrap_or_default().replace('T', " ")
 }
 
-fn table(heads: &[&str], rows: impl Iterator<Item = Markup>) -> Markup {
-    let rows: Vec<Markup> = rows.collect();
+fn table(heads: &[&str], rows: impl Iterator<Item = Html>) -> Html {
+    let rows: Vec<Html> = rows.collect();
     html! {
         @if rows.is_empty() { p .faint { "None." } } @else {
             table { thead { tr { @for head in heads { th { (head) } } } } tbody { @for row in rows { tr { (row) } } } }
@@ -138,7 +138,7 @@ fn table(heads: &[&str], rows: impl Iterator<Item = Markup>) -> Markup {
     }
 }
 
-fn finding(finding: &Finding, text: &dyn Fn(&str) -> String) -> Markup {
+fn finding(finding: &Finding, text: &dyn Fn(&str) -> String) -> Html {
     let class = match finding.severity {
         Severity::Critical => "failed",
         Severity::Warning => "warning",
@@ -152,7 +152,7 @@ fn finding(finding: &Finding, text: &dyn Fn(&str) -> String) -> Markup {
     }
 }
 
-fn election(election: &Election) -> Markup {
+fn election(election: &Election) -> Html {
     html! {
         td { (election.term) } td .tight { (time(election.at)) } td .tight { (clean(&election.candidate)) } td { (clean(&election.cause)) }
         td .tight { (election_text::tally(election.granted_votes(), election.need)) }

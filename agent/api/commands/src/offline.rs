@@ -7,7 +7,7 @@ use std::path::Path;
 use agent_config::{API_VERSION, BUILD_DATE, VERSION};
 use agent_tls::Certificates;
 use base64::Engine;
-use rand::TryRngCore;
+use rand::TryRng;
 use serde_json::json;
 use shared_go::flags::{Flag, Kind};
 
@@ -105,7 +105,7 @@ fn keygen() -> Output {
 /// A new gossip encryption key in base64.
 pub(super) fn gossip_key() -> Result<String, Output> {
     let mut key = [0_u8; 32];
-    rand::rngs::OsRng
+    rand::rngs::SysRng
         .try_fill_bytes(&mut key)
         .map_err(|error| Output::failure(format!("Error reading random data: {error}")))?;
     Ok(base64::engine::general_purpose::STANDARD.encode(key))

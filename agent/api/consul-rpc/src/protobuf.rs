@@ -378,7 +378,7 @@ macro_rules! carries {
     ($message:ident, $record:path: $($field:ident)*; $($elsewhere:ident)*) => {
         const _: fn($record, $message) = |record, message| {
             let $record { $($field: _,)* $($elsewhere: _,)* } = record;
-            let $message { $($field: _,)* .. } = message;
+            $(let _ = &message.$field;)*
         };
     };
 }

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use agent_store::command::CheckStatus;
 use agent_store::query::{InstanceHealth, Node, NodeServices};
 use hickory_proto::rr::RecordType;
-use rand::{Rng, RngCore};
+use rand::{Rng, RngExt};
 
 use super::domain::Name;
 use super::dual_stack::Family;
@@ -116,7 +116,7 @@ impl AnswerBuilder<'_> {
         matches!(record_type, RecordType::ANY | RecordType::A | RecordType::AAAA | RecordType::TXT)
     }
 
-    pub(super) fn service(&self, service: &str, instances: &[InstanceHealth], rng: &mut dyn RngCore) -> Response {
+    pub(super) fn service(&self, service: &str, instances: &[InstanceHealth], rng: &mut dyn Rng) -> Response {
         let serving = Shuffled::new(instances, self.config.only_passing, rng);
         self.instances(serving, self.config.service_ttl(service))
     }
@@ -145,7 +145,7 @@ impl AnswerBuilder<'_> {
         response
     }
 
-    pub(super) fn soa(&self, servers: &[InstanceHealth], rng: &mut dyn RngCore) -> Response {
+    pub(super) fn soa(&self, servers: &[InstanceHealth], rng: &mut dyn Rng) -> Response {
         let servers = self.name_servers(servers, rng);
         Response {
             answers: vec![self.soa_record()],
@@ -155,7 +155,7 @@ impl AnswerBuilder<'_> {
         }
     }
 
-    pub(super) fn name_servers(&self, servers: &[InstanceHealth], rng: &mut dyn RngCore) -> Response {
+    pub(super) fn name_servers(&self, servers: &[InstanceHealth], rng: &mut dyn Rng) -> Response {
         let mut response = authoritative(ResponseCode::NoError);
         let Some(owner) = Name::from_parts(&[self.domain]) else { return response };
         for server in Shuffled::new(servers, self.config.only_passing, rng) {
@@ -620,11 +620,11 @@ struct Shuffled<'a, 'd> {
     /// Indexes of the instances that were not yielded yet.
     remaining: Vec<u32>,
     only_passing: bool,
-    rng: &'d mut dyn RngCore,
+    rng: &'d mut dyn Rng,
 }
 
 impl<'a, 'd> Shuffled<'a, 'd> {
-    fn new(instances: &'a [InstanceHealth], only_passing: bool, rng: &'d mut dyn RngCore) -> Self {
+    fn new(instances: &'a [InstanceHealth], only_passing: bool, rng: &'d mut dyn Rng) -> Self {
         let count = u32::try_from(instances.len()).unwrap_or(u32::MAX);
         Self { instances, remaining: (0..count).collect(), only_passing, rng }
     }

@@ -6,22 +6,22 @@
 use std::borrow::Cow;
 use std::fmt;
 
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 /// RFC 1035: the longest label, and the longest name including its length bytes.
 pub(super) const LABEL_MAX: usize = 63;
 const NAME_MAX: usize = 255;
 
 /// A name on the wire: each label after its length, then the root's zero.
-#[derive(PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(super) struct Name(SmallVec<[u8; 64]>);
+#[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub(super) struct Name(SmallVec<u8, 64>);
 
 /// A label as text.
 pub(super) type Label<'a> = Cow<'a, str>;
 
 impl Name {
     pub(super) fn root() -> Self {
-        Self(smallvec![0])
+        Self([0].into())
     }
 
     /// Joins `parts`, each with or without a final dot. None when the result is no valid name.
@@ -48,7 +48,7 @@ impl Name {
             }
         }
         let wire = &packet[at..=end];
-        (wire.len() <= NAME_MAX).then(|| (Self(SmallVec::from_slice(wire)), end + 1))
+        (wire.len() <= NAME_MAX).then(|| (Self(wire.into()), end + 1))
     }
 
     /// The wire format.
@@ -78,15 +78,8 @@ impl Name {
     }
 
     /// The labels as text.
-    pub(super) fn labels_as_text(&self) -> SmallVec<[Label<'_>; 8]> {
+    pub(super) fn labels_as_text(&self) -> SmallVec<Label<'_>, 8> {
         self.labels().map(text).collect()
-    }
-}
-
-impl Clone for Name {
-    /// Copies the bytes in one piece. The derived `SmallVec::clone` would copy them one by one.
-    fn clone(&self) -> Self {
-        Self(SmallVec::from_slice(&self.0))
     }
 }
 
@@ -106,7 +99,7 @@ impl fmt::Debug for Name {
 }
 
 /// Appends the first label of `text` to `wire`, unless it is empty, and returns the rest after its dot.
-fn label<'a>(text: &'a [u8], wire: &mut SmallVec<[u8; 64]>) -> Option<&'a [u8]> {
+fn label<'a>(text: &'a [u8], wire: &mut SmallVec<u8, 64>) -> Option<&'a [u8]> {
     let begin = wire.len();
     wire.push(0);
     let mut rest = text;

@@ -18,9 +18,9 @@ use agent_runtime::resolver::{self, LookupError, SilentServers};
 use futures_util::FutureExt;
 use hickory_proto::rr::RecordType;
 use parking_lot::Mutex;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
-use rand::{Rng, SeedableRng};
 use shared_api::conditions::Kind;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::{TcpStream, UdpSocket};
@@ -193,7 +193,7 @@ impl RecursorClient<'_> {
     ) -> Option<Vec<u8>> {
         let mut addrs = self.recursors.addrs.clone();
         if self.recursors.is_random {
-            addrs.shuffle(&mut SmallRng::from_os_rng());
+            addrs.shuffle(&mut rand::make_rng::<SmallRng>());
         }
         let ask_in_turn = |recursors| ask_in_turn(recursors).map(|response| response.ok_or(()));
         self.in_flight.silent.ask(addrs, ask_in_turn, |packet| upstream::is_nxdomain(packet)).await.ok()
@@ -298,7 +298,7 @@ impl RecursorClient<'_> {
             limit => limit,
         };
         // The ID is unpredictable, so that a forged response has to guess it.
-        let id = SmallRng::from_os_rng().random::<u16>();
+        let id = rand::make_rng::<SmallRng>().random::<u16>();
         if self.in_flight.free_sockets.available_permits() == 0 {
             RECURSOR_SOCKETS.reached();
         }

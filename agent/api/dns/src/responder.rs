@@ -22,7 +22,7 @@ use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 use hickory_proto::rr::RecordType;
 use metrics::Histogram;
 use rand::rngs::SmallRng;
-use rand::{RngCore, SeedableRng};
+use rand::{Rng, SeedableRng};
 use shared_api::conditions::Kind;
 use shared_time::Moment;
 use tokio::sync::Semaphore;
@@ -107,7 +107,7 @@ impl Responder {
             in_flight: InFlight::default(),
             connections: Semaphore::new(DNS_CONNECTIONS.max()),
             counters: Counters::default(),
-            seed: SmallRng::from_os_rng().next_u64(),
+            seed: rand::make_rng::<SmallRng>().next_u64(),
             domain_query: metrics::histogram!("consul.dns.domain_query"),
             ptr_query: metrics::histogram!("consul.dns.ptr_query"),
         }

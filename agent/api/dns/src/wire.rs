@@ -315,7 +315,7 @@ impl Writer {
 }
 
 /// The start of each label of a name, and the hash of the name from there on.
-fn suffixes(wire: &[u8]) -> SmallVec<[(usize, u64); 16]> {
+fn suffixes(wire: &[u8]) -> SmallVec<(usize, u64), 16> {
     let mut found = SmallVec::new();
     let mut at = 0;
     while let Some(length @ 1..) = wire.get(at).copied() {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use agent_runtime::clock;
 use futures_util::future::try_join4;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
@@ -69,7 +69,7 @@ impl Client {
     pub(crate) async fn run(self, mut orders: mpsc::Receiver<Order>) {
         let mut rng = SmallRng::seed_from_u64(self.number.into());
         let mut registered = 0;
-        for turn in self.number.. {
+        for turn in self.number..=u32::MAX {
             let registered = &mut registered;
             let orders = &mut orders;
             let seed = rng.random();
@@ -86,7 +86,7 @@ impl Client {
     /// program, or else by blocking queries.
     pub(crate) async fn follow(self, service: &str, subscription: Option<Program>) {
         let mut rng = SmallRng::seed_from_u64(self.number.into());
-        for turn in self.number.. {
+        for turn in self.number..=u32::MAX {
             let server = self.shared.server(turn);
             let report = || self.shared.arrived(self.number, true);
             let client = &self;

@@ -16,7 +16,6 @@ use agent_query_rules::{move_to_front, render, select};
 use agent_store::command::PreparedQueryFields;
 use agent_store::query::{InstanceHealth, PreparedQuery};
 use futures_util::future::BoxFuture;
-use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 use shared_api::prepared_query::{self as api, ServiceQuery};
@@ -182,7 +181,7 @@ impl PreparedQueries {
         if query.service.connect {
             instances.clear();
         }
-        instances.shuffle(&mut SmallRng::from_os_rng());
+        instances.shuffle(&mut rand::make_rng::<SmallRng>());
         let service = query.service.service;
         let dns_ttl = query.dns.ttl;
         let datacenter = backend.datacenter().to_owned();
@@ -223,7 +222,7 @@ impl PreparedQueries {
                 self.execute_elsewhere(execution).await
             };
         }
-        instances.shuffle(&mut SmallRng::from_os_rng());
+        instances.shuffle(&mut rand::make_rng::<SmallRng>());
         let near = if execution.near.is_empty() { service.near.as_str() } else { execution.near };
         if let Some(node) = self.node_near(near, execution).await? {
             let distances = match &self.lan {

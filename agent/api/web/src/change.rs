@@ -6,7 +6,7 @@ use std::fmt;
 
 use axum::body::Body;
 use axum::extract::Request;
-use maud::{Markup, html};
+use maud::{Html, html};
 use shared_api::query;
 use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::mark::Mark;
@@ -106,7 +106,7 @@ pub(super) async fn call(request: &PageRequest, method: &str, target: &str, body
 
 /// Draws the lines of a dialog that describe what the change would break: a summary, and then the folded details.
 /// `lines` takes the most objects of a kind to name.
-pub(super) fn effects(lines: impl Fn(usize) -> Vec<(Mark, String)>) -> Markup {
+pub(super) fn effects(lines: impl Fn(usize) -> Vec<(Mark, String)>) -> Html {
     let draw = |lines: &[(Mark, String)]| html! { @for (mark, line) in lines { p { (marked(*mark, line)) } } };
     let short = lines(NAMED_FIRST_MAX);
     let long = lines(NAMED_MAX);
@@ -117,7 +117,7 @@ pub(super) fn effects(lines: impl Fn(usize) -> Vec<(Mark, String)>) -> Markup {
 }
 
 /// The input field for the words that a user must type to confirm an operation.
-pub(super) fn words_field(words: &str) -> Markup {
+pub(super) fn words_field(words: &str) -> Html {
     html! {
         div .field {
             label for="confirm" { (t!("To confirm, type")) " " strong .(if words == LOSE_QUORUM { "failed" } else { "" }) { (text(words)) } }
@@ -127,7 +127,7 @@ pub(super) fn words_field(words: &str) -> Markup {
 }
 
 /// The input that an operation needs before its button works.
-pub(super) fn confirmation(required: &Confirmation) -> Markup {
+pub(super) fn confirmation(required: &Confirmation) -> Html {
     html! {
         @match required {
             Confirmation::Enter => {},
@@ -147,7 +147,7 @@ pub(super) fn is_confirmed(required: &Confirmation, given: &str) -> bool {
 }
 
 /// The buttons of a dialog. Cancel comes first, so that it gets the focus before the button that changes something.
-pub(super) fn buttons(action: &str, back: &str) -> Markup {
+pub(super) fn buttons(action: &str, back: &str) -> Html {
     html! {
         div .actions {
             a .button href=(back) { (t!("Cancel")) }

@@ -12,7 +12,9 @@ use axum::http::HeaderMap;
 use axum::http::header::{COOKIE, ORIGIN};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use rand::{Rng as _, TryRngCore as _};
+use rand::RngExt as _;
+use rand::rand_core::UnwrapErr;
+use rand::rngs::SysRng;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce};
 use ring::hkdf::{HKDF_SHA256, Salt};
 use shared_time::WallTime;
@@ -28,7 +30,7 @@ pub(super) struct OwnSecret([u8; 32]);
 
 impl OwnSecret {
     pub(super) fn random() -> Self {
-        Self(rand::rngs::OsRng.unwrap_err().random())
+        Self(UnwrapErr(SysRng).random())
     }
 }
 
@@ -68,7 +70,7 @@ impl Seal {
 
     /// Returns the nonce, followed by the encrypted time and secret.
     fn seal(&self, secret: &str) -> String {
-        let nonce: [u8; NONCE_LEN] = rand::rngs::OsRng.unwrap_err().random();
+        let nonce: [u8; NONCE_LEN] = UnwrapErr(SysRng).random();
         let mut sealed = [&self.now.micros().to_be_bytes(), secret.as_bytes()].concat();
         let key = self.keys.first().expect("the process has a key");
         key.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(&self.bearer), &mut sealed)

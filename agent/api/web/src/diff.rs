@@ -1,6 +1,6 @@
 //! The diff of two values of a key, as a part of a page. Pure.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use shared_i18n::t;
 use shared_values::diff::hunks;
 use shared_values::key_value::{self, ValueFormat};
@@ -11,7 +11,7 @@ use super::elements::{bytes, text};
 /// has many diffs.
 const SHOWN_BYTES_MAX: usize = 16 << 10;
 
-pub(super) fn draw(before: &[u8], after: &[u8]) -> Markup {
+pub(super) fn draw(before: &[u8], after: &[u8]) -> Html {
     if before == after {
         return note(if after.is_empty() { t!("the value is empty") } else { t!("the value is unchanged") });
     }
@@ -24,7 +24,7 @@ pub(super) fn draw(before: &[u8], after: &[u8]) -> Markup {
 }
 
 /// Draws a note that is shown in place of a diff.
-pub(super) fn note(words: &str) -> Markup {
+pub(super) fn note(words: &str) -> Html {
     html! { p .faint { (words) } }
 }
 
@@ -39,7 +39,7 @@ fn indented(json: &[u8]) -> String {
     key_value::lines(json, ValueFormat::Json).join("\n")
 }
 
-fn of_texts(before: &str, after: &str) -> Markup {
+fn of_texts(before: &str, after: &str) -> Html {
     let hunks = hunks(before, after);
     if hunks.is_empty() {
         return note(t!("only white space or line ends differ"));
@@ -49,11 +49,11 @@ fn of_texts(before: &str, after: &str) -> Markup {
     html! {
         div .diff {
             @for hunk in &hunks {
-                @let lines = html! { (removed.draw(&hunk.removed)) (added.draw(&hunk.added)) };
-                @if !lines.0.is_empty() {
+                @let lines = html! { (removed.draw(&hunk.removed)) (added.draw(&hunk.added)) }.into_string();
+                @if !lines.is_empty() {
                     @if let Some(separator) = hunk.separator() { (note(&separator)) }
                 }
-                (lines)
+                (Html::from_already_escaped(lines))
             }
         }
     }
@@ -68,7 +68,7 @@ struct Side {
 }
 
 impl Side {
-    fn draw(&mut self, lines: &[&str]) -> Markup {
+    fn draw(&mut self, lines: &[&str]) -> Html {
         if self.is_cut {
             return html! {};
         }

@@ -2,7 +2,7 @@
 //! and the help.
 
 use agent_store::list::HealthCounts;
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 use shared_cluster::mark::Mark;
 use shared_cluster::wording::verdict_line::{Facts, Form, Join, verdict_line};
 use shared_events::MemberStatus;
@@ -50,7 +50,7 @@ pub(super) fn draw(head: &Head<'_>, view: View) -> String {
     })
 }
 
-fn document(head: &Head<'_>, shows: &str, title: &str, content: &Markup) -> Markup {
+fn document(head: &Head<'_>, shows: &str, title: &str, content: &Html) -> Html {
     let links = head.links;
     let cluster = head.cluster;
     let now = cluster.now.micros() / 1_000;
@@ -94,7 +94,7 @@ fn stream(head: &Head<'_>) -> String {
     format!("{}live{}", head.links.root, if head.reader.has_cookie { "?signed-in" } else { "" })
 }
 
-fn navigation(head: &Head<'_>) -> Markup {
+fn navigation(head: &Head<'_>) -> Html {
     let links = head.links;
     let reader = head.reader;
     let is_shown = |entry: &&Entry| !entry.key.is_empty() && (entry.path != "acls" || reader.has_access_control());
@@ -124,7 +124,7 @@ fn slashed(path: &str, address: String) -> String {
 
 /// The verdict, the leader, and the number of problems. Screen readers announce only changes of the verdict, because
 /// the ages change all the time.
-fn verdict(head: &Head<'_>) -> Markup {
+fn verdict(head: &Head<'_>) -> Html {
     let cluster = head.cluster;
     if !head.reader.sees_servers() {
         let text = if head.reader.web.blocked.servers() {
@@ -163,7 +163,7 @@ fn verdict(head: &Head<'_>) -> Markup {
 
 /// Draws the text about the leader. The script keeps the age in it current, because a quiet cluster triggers no refresh
 /// of the page.
-fn leader(cluster: &Cluster, words: &str) -> Markup {
+fn leader(cluster: &Cluster, words: &str) -> Html {
     let since = cluster.raft.leader_info().and_then(|info| info.since);
     let age = since.map(|since| format::age_whole(cluster.now.micros_since(since)));
     let parts = age.as_ref().and_then(|age| words.rsplit_once(age.as_str()));
@@ -174,7 +174,7 @@ fn leader(cluster: &Cluster, words: &str) -> Markup {
     }
 }
 
-fn problems(head: &Head<'_>) -> Markup {
+fn problems(head: &Head<'_>) -> Html {
     let links = head.links;
     let cluster = head.cluster;
     let checks = head.problems.unwrap_or_default();
@@ -200,7 +200,7 @@ fn problems(head: &Head<'_>) -> Markup {
     }
 }
 
-fn foot(head: &Head<'_>) -> Markup {
+fn foot(head: &Head<'_>) -> Html {
     html! {
         footer .foot {
             span { "Quorate " (head.reader.web.agent.version) }
@@ -210,7 +210,7 @@ fn foot(head: &Head<'_>) -> Markup {
     }
 }
 
-fn help() -> Markup {
+fn help() -> Html {
     let keys = [
         ("1-9", t!("pages")),
         ("/", t!("filter; esc leaves it")),

@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 
 use agent_store::list::{HealthCounts, ListPage};
-use maud::{Markup, Render, html};
+use maud::{Html, Output, ToHtml, html};
 use shared_acl::Resource;
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
@@ -39,19 +39,19 @@ pub(super) fn class(mark: Mark) -> &'static str {
 }
 
 /// `✖ failed`, in the colour of the mark. Screen readers get the word alone.
-pub(super) fn marked(mark: Mark, word: &str) -> Markup {
+pub(super) fn marked(mark: Mark, word: &str) -> Html {
     let (class, glyph) = sign(mark);
     html! { span .mark .(class) { span .glyph aria-hidden="true" { (glyph) } " " (text(word)) } }
 }
 
 /// Draws only the glyph of a mark, for places where the word follows in another form.
-pub(super) fn glyph(mark: Mark) -> Markup {
+pub(super) fn glyph(mark: Mark) -> Html {
     let (class, glyph) = sign(mark);
     html! { span .glyph .(class) aria-hidden="true" { (glyph) } }
 }
 
 /// Counts by status, without those that are 0: `● 3  ✖ 1`.
-pub(super) fn health(counts: HealthCounts) -> Markup {
+pub(super) fn health(counts: HealthCounts) -> Html {
     let parts = [
         (Mark::Failed, counts.critical, "critical"),
         (Mark::Warning, counts.warning, "warning"),
@@ -73,22 +73,22 @@ pub(super) struct Age {
     pub(super) now: WallTime,
 }
 
-impl Render for Age {
-    fn render(&self) -> Markup {
+impl ToHtml for Age {
+    fn append_html_to(&self, output: &mut Output) {
         let age = format::age_whole(self.now.micros_since(self.since));
-        html! { time .age datetime=(self.since) { (age) } }
+        html! { time .age datetime=(self.since) { (age) } }.append_html_to(output);
     }
 }
 
 /// A point in time in UTC. The script shows it in the reader's time zone.
 pub(super) struct Clock(pub(super) WallTime);
 
-impl Render for Clock {
-    fn render(&self) -> Markup {
+impl ToHtml for Clock {
+    fn append_html_to(&self, output: &mut Output) {
         let text = self.0.to_string();
         // Shorten a time such as `2026-11-01T10:55:17.123456Z` to whole seconds.
         let short = text.get(..19).unwrap_or(&text).replace('T', " ");
-        html! { time .clock datetime=(text) { (short) " UTC" } }
+        html! { time .clock datetime=(text) { (short) " UTC" } }.append_html_to(output);
     }
 }
 
@@ -109,8 +109,8 @@ pub(super) fn table(
     columns: &[Column],
     address: &ListAddress,
     default: &str,
-    rows: impl Iterator<Item = Markup>,
-) -> Markup {
+    rows: impl Iterator<Item = Html>,
+) -> Html {
     html! {
         div .scroll { table {
             (table_head(columns, address, default))
@@ -119,7 +119,7 @@ pub(super) fn table(
     }
 }
 
-fn table_head(columns: &[Column], address: &ListAddress, default: &str) -> Markup {
+fn table_head(columns: &[Column], address: &ListAddress, default: &str) -> Html {
     let current = if address.sort.is_empty() { default } else { &address.sort };
     html! {
         thead { tr {
@@ -147,7 +147,7 @@ pub(super) fn filter(
     address: &ListAddress,
     page: &ListPage,
     language: &FilterHelp,
-) -> Markup {
+) -> Html {
     let count = |count: u32| format::count(count.into());
     let is_hidden = is_hidden(scene, resources, page.total);
     let result = if is_hidden {
@@ -170,14 +170,14 @@ pub(super) fn is_hidden(scene: &Scene<'_>, resources: &[Resource], total: u32) -
 }
 
 /// Draws the text that replaces an empty list: `none`, or a hint about the token if it may not read all of `resources`.
-pub(super) fn empty(scene: &Scene<'_>, resources: &[Resource], total: u32, none: &'static str) -> Markup {
+pub(super) fn empty(scene: &Scene<'_>, resources: &[Resource], total: u32, none: &'static str) -> Html {
     let hint = scene.reader.why_hidden(t!("none that your token may read"));
     let text = if is_hidden(scene, resources, total) { hint } else { none };
     html! { p .empty { (text) } }
 }
 
 /// Draws a note that a list lacks what the token may not read. Draws nothing if the token may read all of `resources`.
-pub(super) fn partial(scene: &Scene<'_>, resources: &[Resource]) -> Markup {
+pub(super) fn partial(scene: &Scene<'_>, resources: &[Resource]) -> Html {
     let hint = scene.reader.why_hidden(t!("only what your token may read"));
     html! { @if is_partial(scene, resources) { p .faint { (marked(Mark::Unknown, hint)) } } }
 }
@@ -190,7 +190,7 @@ pub(super) struct FilterHelp {
 }
 
 /// The form that filters a list.
-pub(super) fn search(address: &ListAddress, result: &str, FilterHelp { example, fields }: &FilterHelp) -> Markup {
+pub(super) fn search(address: &ListAddress, result: &str, FilterHelp { example, fields }: &FilterHelp) -> Html {
     let filter = RowFilter::parse(address.filter.as_str());
     let is_known = |field: &str| fields.split(' ').any(|it| it == field || it.ends_with('.') && field.starts_with(it));
     let unknown = filter.fields().flatten().find(|field| !is_known(field));
@@ -209,7 +209,7 @@ pub(super) fn search(address: &ListAddress, result: &str, FilterHelp { example, 
 }
 
 /// Links to the other pages of a list, if there are any.
-pub(super) fn pager(address: &ListAddress, matched: u32) -> Markup {
+pub(super) fn pager(address: &ListAddress, matched: u32) -> Html {
     let pages = matched.div_ceil(ROWS);
     let link = |page: u32| address.with(&address.sort, page);
     html! {
@@ -235,7 +235,7 @@ pub(super) fn first_line(output: &str) -> String {
 }
 
 /// The folders of a path as links, each with a slash behind it: `Keys / config / web /`.
-pub(super) fn folders(links: &Links, path: &str) -> Markup {
+pub(super) fn folders(links: &Links, path: &str) -> Html {
     let ends = path.match_indices('/').map(|(at, _)| at);
     html! {
         a href=(links.key("", None)) { (t!("Keys")) } " / "

@@ -4,8 +4,10 @@
 //! from; the HTTP server refuses other sites before a form gets here.
 
 use axum::body::Bytes;
-use maud::{Markup, html};
-use rand::{RngCore, TryRngCore};
+use maud::{Html, html};
+use rand::Rng;
+use rand::rand_core::UnwrapErr;
+use rand::rngs::SysRng;
 
 /// The name of the hidden field that holds the anti-forgery token.
 const TOKEN: &str = "token";
@@ -21,12 +23,12 @@ pub(super) struct Token {
 impl Token {
     pub(super) fn random(node: &str) -> Self {
         let mut bytes = [0; 16];
-        rand::rngs::OsRng.unwrap_err().fill_bytes(&mut bytes);
+        UnwrapErr(SysRng).fill_bytes(&mut bytes);
         Self { secret: hex::encode(bytes), node: node.to_owned() }
     }
 
     /// The hidden fields of a form.
-    pub(super) fn field(&self) -> Markup {
+    pub(super) fn field(&self) -> Html {
         html! {
             input type="hidden" name=(TOKEN) value=(self.secret);
             input type="hidden" name=(AGENT) value=(self.node);

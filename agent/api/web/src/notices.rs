@@ -4,7 +4,9 @@
 use std::collections::VecDeque;
 
 use parking_lot::Mutex;
-use rand::{RngCore, TryRngCore};
+use rand::Rng;
+use rand::rand_core::UnwrapErr;
+use rand::rngs::SysRng;
 use shared_cluster::mark::Mark;
 
 /// How many results are kept. A few are enough, since the browser fetches a result within seconds.
@@ -23,7 +25,7 @@ pub(super) struct Notices(Mutex<VecDeque<(String, Notice)>>);
 impl Notices {
     /// Keeps a notice and returns its number.
     pub(super) fn add(&self, notice: Notice) -> String {
-        let number = format!("{:016x}", rand::rngs::OsRng.unwrap_err().next_u64());
+        let number = format!("{:016x}", UnwrapErr(SysRng).next_u64());
         let mut kept = self.0.lock();
         if kept.len() == NOTICES_MAX {
             kept.pop_front();

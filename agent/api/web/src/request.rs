@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use agent_http::Caller;
 use axum::http::StatusCode;
-use maud::Markup;
+use maud::Html;
 use shared_i18n::{Language, with_language};
 
 use super::Web;
@@ -77,7 +77,7 @@ pub(super) struct View {
 /// The title of the document and the content of the page.
 pub(super) struct Drawn {
     pub(super) title: String,
-    pub(super) content: Markup,
+    pub(super) content: Html,
 }
 
 pub(super) enum Reply {

@@ -10,12 +10,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use aes_gcm::aead::{Aead, KeyInit, Payload};
 use aes_gcm::aes::Aes192;
 use aes_gcm::aes::cipher::consts::U12;
-use aes_gcm::{Aes128Gcm, Aes256Gcm, AesGcm, Nonce};
+use aes_gcm::{Aes128Gcm, Aes256Gcm, AesGcm};
 use agent_swim::codec::kind;
 use agent_swim::stream::STREAM_BYTES_MAX;
 use arc_swap::ArcSwap;
-use rand::TryRngCore;
-use rand::rngs::OsRng;
+use rand::TryRng;
+use rand::rngs::SysRng;
 
 /// Overhead of encryption: version, nonce and tag.
 pub(super) const ENCRYPTION_OVERHEAD_BYTES: usize = 1 + NONCE_BYTES + TAG_BYTES;
@@ -79,7 +79,7 @@ impl Key {
 
     fn encrypt(&self, nonce: &[u8; NONCE_BYTES], plain: &[u8], additional: &[u8]) -> Option<Vec<u8>> {
         let payload = Payload { msg: plain, aad: additional };
-        let nonce = Nonce::from_slice(nonce);
+        let nonce = nonce.into();
         match &self.cipher {
             Cipher::Aes128(aes) => aes.encrypt(nonce, payload),
             Cipher::Aes192(aes) => aes.encrypt(nonce, payload),
@@ -88,9 +88,9 @@ impl Key {
         .ok()
     }
 
-    fn decrypt(&self, nonce: &[u8], ciphertext: &[u8], additional: &[u8]) -> Option<Vec<u8>> {
+    fn decrypt(&self, nonce: &[u8; NONCE_BYTES], ciphertext: &[u8], additional: &[u8]) -> Option<Vec<u8>> {
         let payload = Payload { msg: ciphertext, aad: additional };
-        let nonce = Nonce::from_slice(nonce);
+        let nonce = nonce.into();
         match &self.cipher {
             Cipher::Aes128(aes) => aes.decrypt(nonce, payload),
             Cipher::Aes192(aes) => aes.decrypt(nonce, payload),
@@ -221,7 +221,7 @@ impl Keyring {
 
 fn encrypt(key: &Key, plain: &[u8], additional: &[u8]) -> Option<Vec<u8>> {
     let mut nonce = [0; NONCE_BYTES];
-    OsRng.try_fill_bytes(&mut nonce).ok()?;
+    SysRng.try_fill_bytes(&mut nonce).ok()?;
     let body = key.encrypt(&nonce, plain, additional)?;
     let mut out = Vec::with_capacity(1 + NONCE_BYTES + body.len());
     out.push(VERSION);
@@ -232,7 +232,7 @@ fn encrypt(key: &Key, plain: &[u8], additional: &[u8]) -> Option<Vec<u8>> {
 
 fn decrypt(ring: &[Key], bytes: &[u8], additional: &[u8]) -> Option<Vec<u8>> {
     let (&version, rest) = bytes.split_first()?;
-    let (nonce, body) = rest.split_at_checked(NONCE_BYTES)?;
+    let (nonce, body) = rest.split_first_chunk()?;
     if version > VERSION || body.len() < TAG_BYTES {
         return None;
     }

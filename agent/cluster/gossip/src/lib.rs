@@ -56,7 +56,9 @@ use keyring::Keyring;
 use keys::KeyOperations;
 use log_lines::Scope;
 pub use ping::PingError;
-use rand::{RngCore, TryRngCore};
+use rand::Rng;
+use rand::rand_core::UnwrapErr;
+use rand::rngs::SysRng;
 pub use rejoin::{ForeignServerError, Rejoined};
 use request::Request;
 use serf_events::SerfEventSender;
@@ -313,7 +315,7 @@ fn new_swim(options: &Options, advertised: SocketAddr, clocks: Clocks) -> (Swim,
     };
     let mut output = Output::default();
     // The only real randomness: the state machine derives its own from this seed.
-    let seed = rand::rngs::OsRng.unwrap_err().next_u64();
+    let seed = UnwrapErr(SysRng).next_u64();
     let mut swim = Swim::new(config, clock::now(), seed, &mut output);
     if let Some(policy) = &options.admission {
         swim.set_admission_policy(policy.clone());

@@ -8,9 +8,11 @@ use agent_swim::JoinCause;
 use futures_util::StreamExt;
 use futures_util::future::{BoxFuture, try_join_all};
 use futures_util::stream::FuturesUnordered;
+use rand::SeedableRng;
+use rand::rand_core::UnwrapErr;
 use rand::rngs::SmallRng;
+use rand::rngs::SysRng;
 use rand::seq::SliceRandom;
-use rand::{SeedableRng, TryRngCore};
 use shared_events::{MemberStatus, Pool};
 use shared_go::addr::host_port;
 use tokio::time::timeout;
@@ -107,7 +109,7 @@ impl Gossip {
             self.members.borrow().iter().find(|it| it.name == self.name).map(|it| host_port(&it.address, it.port));
         let mut order: Vec<&PreviousNode> =
             self.previous_nodes.iter().filter(|node| Some(&node.address) != own.as_ref()).collect();
-        order.shuffle(&mut SmallRng::from_rng(&mut rand::rngs::OsRng.unwrap_err()));
+        order.shuffle(&mut SmallRng::from_rng(&mut UnwrapErr(SysRng)));
         order.truncate(ATTEMPTS_MAX);
         order
     }

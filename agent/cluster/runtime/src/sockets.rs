@@ -310,7 +310,7 @@ fn receive(fd: RawFd, buffer: &mut [u8]) -> io::Result<(usize, PacketAddresses)>
         v4.or_else(|| address.as_sockaddr_in6().map(|v6| SocketAddr::V6((*v6).into())))
     });
     // Drop the interface: the routes, or the scope of a link-local peer, select it for the reply.
-    let local = message.cmsgs().find_map(|control| match control {
+    let local = message.cmsgs().into_iter().flatten().find_map(|control| match control {
         ControlMessageOwned::Ipv4PacketInfo(info) => Some(LocalAddress::V4(in_pktinfo { ipi_ifindex: 0, ..info })),
         ControlMessageOwned::Ipv6PacketInfo(info) => Some(LocalAddress::V6(in6_pktinfo { ipi6_ifindex: 0, ..info })),
         _ => None,

@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use shared_api::coordinate::{Coordinate, DIMENSIONS};
 use shared_time::Moment;

@@ -85,8 +85,8 @@ fn unpack_compound(
     let (&count, body) = body.split_first().ok_or(DecodeError::Malformed)?;
     let (lengths, mut parts) =
         body.split_at_checked(usize::from(count) * COMPOUND_PART_BYTES).ok_or(DecodeError::Malformed)?;
-    for length in lengths.chunks_exact(COMPOUND_PART_BYTES) {
-        let length = usize::from(u16::from_be_bytes([length[0], length[1]]));
+    for length in lengths.as_chunks::<COMPOUND_PART_BYTES>().0 {
+        let length = usize::from(u16::from_be_bytes(*length));
         let (part, rest) = parts.split_at_checked(length).ok_or(DecodeError::Malformed)?;
         parts = rest;
         unpack_nested(part, depth + 1, budget, visit)?;

@@ -10,8 +10,8 @@ use agent_runtime::limits::{RENDERINGS, SUBSCRIPTIONS};
 use agent_runtime::turns::Turns;
 use agent_runtime::weighted_cache::{self, Expiring};
 use parking_lot::Mutex;
+use rand::RngExt;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
 use serde::Serialize;
 use shared_time::Moment;
 use tokio::sync::Semaphore;
@@ -48,7 +48,7 @@ pub struct Query {
 impl AgentCache {
     /// Returns a cache that takes at most `budget` bytes. `has_views`: this is a client with `use_streaming_backend`.
     pub fn new(budget: usize, has_views: bool) -> Self {
-        let mut rng = SmallRng::from_os_rng();
+        let mut rng: SmallRng = rand::make_rng();
         let row_key = RowKey(rng.random(), rng.random());
         let table = Mutex::new(Table::new(budget, row_key));
         let feeds = Arc::new(Semaphore::new(SUBSCRIPTIONS.max()));

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use agent_backend::{Backend, Call, JITTER_FRACTION, PROBE_WAIT, ReadOptions, Reply};
 use agent_runtime::clock;
+use rand::RngExt;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
 use tokio::time::timeout;
 
 use crate::readers::{State, States};
@@ -35,7 +35,7 @@ impl Query {
             return Viewed::AskServers { wait: options.wait };
         };
         let until = clock::now() + wait;
-        let jitter = (wait / JITTER_FRACTION).mul_f64(SmallRng::from_os_rng().random());
+        let jitter = (wait / JITTER_FRACTION).mul_f64(rand::make_rng::<SmallRng>().random());
         if timeout(wait + jitter, until_view_passes(&mut states, backend, options.min_index)).await == Ok(None) {
             return Viewed::AskServers { wait: until.since(clock::now()).max(PROBE_WAIT) };
         }

@@ -11,8 +11,8 @@ use agent_store::is_same_name;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
+use rand::RngExt;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tracing::debug;
@@ -163,7 +163,7 @@ async fn read_local(mut local: LocalChecks, mut publisher: Publisher) {
 
 async fn read_catalog(node: String, backend: Backend, mut publisher: Publisher) {
     let is_this_node = is_same_name(&node, backend.node_name());
-    let mut rng = SmallRng::from_os_rng();
+    let mut rng: SmallRng = rand::make_rng();
     // The index that the next read waits beyond. With 0 it returns at once.
     let mut index = 0;
     let mut joins = 0;

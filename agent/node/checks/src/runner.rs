@@ -7,8 +7,8 @@ use agent_config::check_definition::{Check, Probe};
 use agent_runtime::clock;
 use agent_runtime::conditions::EXPLAINED;
 use agent_store::command::CheckStatus;
+use rand::RngExt;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tracing::{debug, warn};
@@ -46,7 +46,7 @@ async fn probe_periodically(check: &Check, probe: &Probe, early_run: Option<Dura
     let mut thresholds =
         Thresholds::new(check.success_before_passing, check.failures_before_warning, check.failures_before_critical);
     // Consul: a random first delay, so that checks that start together do not run together.
-    let stagger = check.interval().mul_f64(SmallRng::from_os_rng().random());
+    let stagger = check.interval().mul_f64(rand::make_rng::<SmallRng>().random());
     let early_run = early_run.filter(|delay| *delay < stagger);
     let mut unfinished = Unfinished::default();
     for pause in early_run.into_iter().chain([stagger]).chain(std::iter::repeat(check.interval())) {

@@ -10,6 +10,7 @@ use agent_snapshots::{STATE_BYTES_MAX, restore_steps};
 use agent_state_file::StateError;
 use agent_store::Store;
 use agent_store::command::{Command, Outcome};
+use digest_io::IoWrapper;
 use sha2::{Digest, Sha256};
 use shared_snapshot::Metadata;
 use uuid::Uuid;
@@ -97,9 +98,9 @@ fn open_with_fingerprint(path: &Path) -> Result<(File, String), Error> {
         return Err(unreadable(io::Error::other("not a regular file")));
     }
     let mut file = File::open(path).map_err(unreadable)?;
-    let mut hasher = Sha256::new();
+    let mut hasher = IoWrapper(Sha256::new());
     io::copy(&mut file, &mut hasher).map_err(unreadable)?;
-    let mut fingerprint = format!("{:x}", hasher.finalize());
+    let mut fingerprint = hex::encode(hasher.0.finalize());
     fingerprint.truncate(FINGERPRINT_DIGITS);
     Ok((file, fingerprint))
 }

@@ -36,7 +36,7 @@ type Doubt = Option<Decision>;
 enum JoinError {
     /// The pool has a server that this one cannot run beside.
     #[error("{}", .0.foreign_server.as_deref().unwrap_or_default())]
-    ForeignServer(JoinOutcome),
+    ForeignServer(Box<JoinOutcome>),
     #[error("agent: max join {cluster} retry exhausted, exiting")]
     AttemptsExhausted { cluster: &'static str },
 }
@@ -133,7 +133,7 @@ impl RetryJoin {
             let has_no_addresses = addresses.is_empty();
             let joined = if has_no_addresses { JoinOutcome::default() } else { gossip.join(addresses).await };
             if joined.foreign_server.is_some() {
-                return Err(JoinError::ForeignServer(joined));
+                return Err(JoinError::ForeignServer(Box::new(joined)));
             }
             if joined.contacted > 0 && !completed {
                 completed = true;

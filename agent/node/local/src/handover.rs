@@ -64,7 +64,7 @@ pub fn remove_own_files(data_dir: &Path) -> io::Result<()> {
 /// Writes files named by the MD5 of their IDs, where Consul 1.8 looks for them. Later releases, which use SHA-256, rename
 /// such files.
 fn write_all<'a>(dir: &Path, contents: impl Iterator<Item = (&'a String, Value)>) -> io::Result<()> {
-    let named = contents.map(|(id, content)| (dir.join(format!("{:x}", Md5::digest(id))), content.to_string()));
+    let named = contents.map(|(id, content)| (dir.join(hex::encode(Md5::digest(id))), content.to_string()));
     let files: Vec<(PathBuf, String)> = named.collect();
     if files.is_empty() {
         return Ok(());

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rand::RngExt;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
 use shared_events::MemberState;
 use shared_events::consul_server::ConsulServer;
 use tokio::sync::watch;
@@ -19,7 +19,7 @@ const STAGGER: Duration = Duration::from_secs(3);
 
 /// Requests a full sync whenever a server appears among the members. Returns when gossip ends.
 pub(super) async fn follow(mut members: watch::Receiver<Arc<Vec<MemberState>>>, shared: Arc<SharedState>) {
-    let mut rng = SmallRng::from_os_rng();
+    let mut rng: SmallRng = rand::make_rng();
     let mut known = servers(&members.borrow_and_update());
     while members.changed().await.is_ok() {
         let (current, len) = {

@@ -98,7 +98,7 @@ fn a_check_that_cannot_run_can_be_deregistered_or_moved_to_a_file() {
 fn an_unusable_check_file_leaves_a_critical_check() {
     let dir = registered();
     handover::export(dir.path(), "one").expect("exported");
-    let name = format!("checks/{:x}", Md5::digest("service:web"));
+    let name = format!("checks/{}", hex::encode(Md5::digest("service:web")));
     let whole = fs::read_to_string(dir.path().join(&name)).expect("a file");
     let edits = [
         ("ScriptArgs", "OSService", "is of type script, which is not built"),

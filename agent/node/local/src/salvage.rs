@@ -35,7 +35,7 @@ pub(super) fn from_file(text: &[u8]) -> Option<Check> {
 pub(super) fn from_file_name(name: &str, service: &str) -> Option<Check> {
     let numbered = (1..=NUMBERED_CHECKS_MAX).map(|number| format!("service:{service}:{number}"));
     let mut ids = [format!("service:{service}"), format!("{SERVICE_MAINTENANCE}{service}")].into_iter().chain(numbered);
-    let id = ids.find(|id| name == format!("{:x}", Md5::digest(id)) || name == format!("{:x}", Sha256::digest(id)))?;
+    let id = ids.find(|id| name == hex::encode(Md5::digest(id)) || name == hex::encode(Sha256::digest(id)))?;
     Some(Check { name: id.clone(), id, service_id: service.to_owned(), ..Check::default() })
 }
 

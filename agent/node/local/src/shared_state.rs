@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use agent_runtime::{clock, conditions};
 use agent_store::command::{CheckStatus, ServiceFields};
 use parking_lot::{Mutex, MutexGuard};
+use rand::RngExt;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
 use shared_api::conditions::Kind;
 use shared_events::{Body, CheckEvent, CheckState, ServiceEvent, ServiceState};
 use tokio::sync::watch;
@@ -122,7 +122,7 @@ impl SharedState {
         // As in Consul, a changed output is deferred by a random 0.5 to 1.5 times `check_update_interval`, so that
         // agents do not all write at once.
         let defer_until = (!update_interval.is_zero()).then(|| {
-            let share: f64 = SmallRng::from_os_rng().random();
+            let share: f64 = rand::make_rng::<SmallRng>().random();
             now + *update_interval / 2 + update_interval.mul_f64(share)
         });
         let mut state = self.lock();

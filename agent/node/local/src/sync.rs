@@ -11,8 +11,8 @@ use agent_runtime::clock;
 use agent_runtime::conditions::{self, EXPLAINED};
 use agent_store::query::NodeHealth;
 use futures_util::future::join_all;
+use rand::RngExt;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
 use shared_api::conditions::Kind;
 use shared_events::MemberState;
 use shared_time::Moment;
@@ -117,7 +117,7 @@ impl Syncer {
             stop,
             next_full_sync: clock::now(),
             served_full_requests: 0,
-            rng: SmallRng::from_os_rng(),
+            rng: rand::make_rng::<SmallRng>(),
             started_at: clock::now(),
             failure: None,
             failing_since: None,

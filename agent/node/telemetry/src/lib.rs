@@ -285,7 +285,7 @@ impl Recorder for Telemetry {
         let others = table.gauges.len() + table.samples.len();
         let found = entry(&mut table.counters, others, key, |series| self.sampled(series));
         table.dropped += u64::from(found.is_none());
-        found.map_or_else(Counter::noop, Counter::from_arc)
+        found.map_or_else(Counter::noop, Counter::from)
     }
 
     fn register_gauge(&self, key: &Key, _: &Metadata<'_>) -> Gauge {
@@ -293,7 +293,7 @@ impl Recorder for Telemetry {
         let others = table.counters.len() + table.samples.len();
         let found = entry(&mut table.gauges, others, key, |_| GaugeValue::default());
         table.dropped += u64::from(found.is_none());
-        found.map_or_else(Gauge::noop, Gauge::from_arc)
+        found.map_or_else(Gauge::noop, Gauge::from)
     }
 
     fn register_histogram(&self, key: &Key, _: &Metadata<'_>) -> Histogram {
@@ -301,7 +301,7 @@ impl Recorder for Telemetry {
         let others = table.counters.len() + table.gauges.len();
         let found = entry(&mut table.samples, others, key, |series| self.sampled(series));
         table.dropped += u64::from(found.is_none());
-        found.map_or_else(Histogram::noop, Histogram::from_arc)
+        found.map_or_else(Histogram::noop, Histogram::from)
     }
 }
 
@@ -315,9 +315,7 @@ impl GaugeValue {
     }
 
     fn change(&self, change: impl Fn(f64) -> f64) {
-        let _ = self
-            .0
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |bits| Some(change(f64::from_bits(bits)).to_bits()));
+        self.0.update(Ordering::Relaxed, Ordering::Relaxed, |bits| change(f64::from_bits(bits)).to_bits());
     }
 }
 

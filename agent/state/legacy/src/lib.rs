@@ -9,13 +9,16 @@ pub mod log;
 mod schema;
 pub mod state;
 
+use std::convert::Infallible;
+
+use postcard::{DeserializerError, UnexpectedEnd};
 use serde::de::DeserializeOwned;
 
 /// Why bytes cannot be translated.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("invalid data of an earlier version: {0}")]
-    Positional(#[from] postcard::Error),
+    Positional(#[from] DeserializerError<UnexpectedEnd, Infallible>),
     #[error("invalid data of an earlier version: {0}")]
     Damaged(&'static str),
 }

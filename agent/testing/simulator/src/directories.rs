@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{env, fs};
 
-use rand::Rng;
+use rand::RngExt;
 
 use crate::disk::WRITEBACK;
 use crate::host::Host;

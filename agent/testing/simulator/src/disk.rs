@@ -11,7 +11,7 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::time::Duration;
 
 use libc::{EIO, ENOSPC};
-use rand::Rng;
+use rand::RngExt;
 
 use crate::chaos::preemption_point;
 use crate::host::Host;

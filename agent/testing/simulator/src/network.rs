@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use libc::{EADDRINUSE, EADDRNOTAVAIL, EPOLLERR, EPOLLIN, EPOLLOUT, SO_REUSEPORT, SOL_SOCKET, c_int};
-use rand::Rng;
+use rand::RngExt;
 
 use crate::chaos::Congestion;
 use crate::descriptors::ObjectId;

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use libc::{EAGAIN, ECONNREFUSED, EDESTADDRREQ, EMSGSIZE, ENOTCONN, EPERM};
-use rand::Rng;
+use rand::RngExt;
 
 use crate::descriptors::ObjectId;
 use crate::host::Host;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use agent_simulator::{enable_chaos, seeds};
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rustix::process::Signal;
 
 use super::client::{CLIENTS, Client, Reads, Workload, merged};
@@ -34,7 +34,7 @@ fn bursts_at_a_follower_are_linearizable_in_a_simulation() {
     let outside = Host::simulated("172.20.20.99".to_owned());
     outside.machine().make_observer();
     // The other simulated runs have the faults, and few bursts that meet a healthy cluster.
-    outside.within(|| run(cluster, 30, Vec::new(), SmallRng::from_os_rng()));
+    outside.within(|| run(cluster, 30, Vec::new(), rand::make_rng::<SmallRng>()));
 }
 
 #[test]

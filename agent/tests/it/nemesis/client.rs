@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use rand::RngExt;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
 
 use super::history::{Action, Content, History, Operation, Outcome};
 use super::late_writes::Abandoned;
@@ -134,7 +134,7 @@ impl Workload {
 
     fn rest(&self) {
         // The pauses differ, so that the clients of one kind take turns.
-        let pause = REST.mul_f64(SmallRng::from_os_rng().random_range(0.5..1.5));
+        let pause = REST.mul_f64(rand::make_rng::<SmallRng>().random_range(0.5..1.5));
         let burst_end = self.burst_end.lock().unwrap_or_else(PoisonError::into_inner);
         drop(self.burst_began.wait_timeout(burst_end, pause));
         drop(self.gate.lock());

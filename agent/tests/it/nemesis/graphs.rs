@@ -1,6 +1,6 @@
 //! Draws graphs of links between servers. Pure.
 
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 

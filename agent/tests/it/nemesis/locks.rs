@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
+use rand::RngExt;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
 
 use super::client::Workload;
 
@@ -41,7 +41,7 @@ pub(super) struct Locker<'a> {
 
 impl<'a> Locker<'a> {
     pub(super) fn new(workload: &'a Workload) -> Self {
-        let rng = SmallRng::from_os_rng();
+        let rng: SmallRng = rand::make_rng();
         Self { workload, rng, results: LockResults::default() }
     }
 

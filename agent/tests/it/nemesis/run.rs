@@ -8,7 +8,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use agent_simulator::enable_chaos;
-use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 
@@ -163,7 +162,7 @@ fn run_clients_and_faults(
     std::thread::scope(|scope| {
         let stop = StopOnDrop(workload);
         let asking = |number| {
-            let client = Client::new(number, workload, SmallRng::from_os_rng());
+            let client = Client::new(number, workload, rand::make_rng::<SmallRng>());
             let run = if number < CLIENTS { Client::run } else { Client::run_impatiently };
             scope.spawn(move || cluster.outside().within(|| run(client)))
         };
@@ -205,7 +204,7 @@ fn run_faults(
     seen: &Observations,
     results: &mut ThreadResults,
 ) {
-    let mut rng = SmallRng::from_os_rng();
+    let mut rng: SmallRng = rand::make_rng();
     let (mut trials, rounds) = match plan.schedule {
         Schedule::Rounds => (Vec::new(), rounds(&mut rng)),
         Schedule::Trials(kinds) => (trials::draw(&mut rng, kinds, plan.servers), Vec::new()),

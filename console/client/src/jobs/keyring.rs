@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use console_ui::job::KeyringStep;
-use rand::TryRngCore;
-use rand::rngs::OsRng;
+use rand::TryRng;
+use rand::rngs::SysRng;
 use serde_json::json;
 use shared_api::operator::KeyringResponse;
 use shared_client::Client;
@@ -27,7 +27,7 @@ impl NewKey {
         let mut key = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if step == KeyringStep::Install {
             let mut bytes = [0; 32];
-            *key = OsRng.try_fill_bytes(&mut bytes).ok().map(|()| Secret::new(&STANDARD.encode(bytes)));
+            *key = SysRng.try_fill_bytes(&mut bytes).ok().map(|()| Secret::new(&STANDARD.encode(bytes)));
         }
         key.clone().ok_or_else(|| JobError::Refused(t!("this system gives no random numbers for a key").to_owned()))
     }

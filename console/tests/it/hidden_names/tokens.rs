@@ -1,7 +1,7 @@
 //! The limited tokens. They only read, so that no request of theirs changes the cluster.
 
+use rand::RngExt;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
 use serde_json::json;
 
 use super::cluster::Cluster;
@@ -25,7 +25,7 @@ pub(super) fn issue(cluster: &Cluster, drawn: usize) -> Vec<Token> {
     let of_kinds = KINDS.map(|kind| ([reads(kind, "a"), reads(kind, "c"), reads("agent", "c")].join(" "), false));
     let only_keys = (reads("key", ""), false);
     let without_list = ([WITHOUT_LIST, &reads("session", ""), &reads("agent", "c")].join(" "), false);
-    let mut rng = SmallRng::from_os_rng();
+    let mut rng: SmallRng = rand::make_rng();
     let drawn = (0..drawn).map(|_| (draw(&mut rng), true));
     let issue_one = |(number, (rules, runs_verbs)): (usize, (String, bool))| {
         let name = format!("limited-{number}");

@@ -9,7 +9,7 @@ use console_ui::msg::StreamFrame;
 use console_ui::polled::Polled;
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, SliceRandom};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use shared_api::conditions::{Condition, Conditions, Kind};
 use shared_events::{Body, MemberEvent, MemberState, MemberStatus, RaftEvent, RaftState, Role};
 

@@ -14,7 +14,7 @@ use console_ui::msg::{Effect, Msg};
 use console_ui::update::update;
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 const CLUSTERS: [fn() -> Scenario; 9] = [
     fixture::connecting,

@@ -4,7 +4,7 @@ use console_fixture::{self as fixture, Scenario};
 use console_ui::msg::Msg;
 use console_ui::view;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 

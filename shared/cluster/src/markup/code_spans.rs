@@ -1,9 +1,9 @@
 //! Texts with commands in backticks as HTML, for the report and the web UI.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// Marks each part between two backticks as code. A text with an unpaired backtick stays as it is.
-pub fn html(text: &str) -> Markup {
+pub fn html(text: &str) -> Html {
     let is_unpaired = text.matches('`').count() % 2 == 1;
     if is_unpaired {
         return html! { (text) };

@@ -2,7 +2,7 @@
 //!
 //! Colours come from the page: each shape has the class of its phase, and the current colour.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use shared_i18n::t;
 use shared_text::format;
 use shared_time::WallTime;
@@ -33,7 +33,7 @@ fn style(phase: Phase) -> (&'static str, f64, &'static str) {
     }
 }
 
-fn bar(class: &str, (left, right): (f64, f64), middle: f64, thickness: f64, title: &str) -> Markup {
+fn bar(class: &str, (left, right): (f64, f64), middle: f64, thickness: f64, title: &str) -> Html {
     html! {
         rect class=(class) fill="currentColor" x=(left) y=(middle - thickness / 2.0) width=((right - left).max(2.0)) height=(thickness) {
             title { (title) }
@@ -41,12 +41,12 @@ fn bar(class: &str, (left, right): (f64, f64), middle: f64, thickness: f64, titl
     }
 }
 
-fn label(class: &str, x: f64, middle: f64, anchor: &str, text: &str) -> Markup {
+fn label(class: &str, x: f64, middle: f64, anchor: &str, text: &str) -> Html {
     html! { text class=(class) fill="currentColor" font-size="12" x=(x) y=(middle + 4.0) text-anchor=(anchor) { (text) } }
 }
 
 /// Draws the time from `start` to `end`. Times are in UTC.
-pub fn svg(timeline: &Timeline, start: WallTime, end: WallTime) -> Markup {
+pub fn svg(timeline: &Timeline, start: WallTime, end: WallTime) -> Html {
     let span = end.micros_since(start).max(1) as f64;
     let x = |at: WallTime| (LABELS + (WIDTH - LABELS - 2.0) * at.min(end).micros_since(start) as f64 / span).round();
     let middle = |row: usize| ROW * (row as f64 + 0.5);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use agent_store::list::{HealthCounts, ListOf, ListQuery, ListRows};
 use agent_store::query::Check;
 use futures_util::future::join_all;
-use maud::{Markup, html};
+use maud::{Html, html};
 use shared_api::conditions::Conditions;
 use shared_cluster::markup::code_spans;
 use shared_diagnosis::Instances;
@@ -76,7 +76,7 @@ pub(super) fn panel(
     rows: &[Concern],
     conditions: Option<&Conditions>,
     checks: Option<HealthCounts>,
-) -> Markup {
+) -> Html {
     html! {
         section .panel aria-labelledby="attention" {
             header {
@@ -96,7 +96,7 @@ pub(super) fn panel(
     }
 }
 
-fn concern(scene: &Scene<'_>, row: &Concern) -> Markup {
+fn concern(scene: &Scene<'_>, row: &Concern) -> Html {
     html! {
         tr data-key={ (row.what) "/" (row.subject) "/" (row.member.as_deref().unwrap_or_default()) "/" (row.ordinal) } {
             td .tight { (marked(row.mark, &row.what)) }
@@ -113,7 +113,7 @@ fn concern(scene: &Scene<'_>, row: &Concern) -> Markup {
     }
 }
 
-fn parts(scene: &Scene<'_>, parts: &[Concern]) -> Markup {
+fn parts(scene: &Scene<'_>, parts: &[Concern]) -> Html {
     html! {
         details {
             summary { (t!("parts: {count}", count = parts.len())) }
@@ -124,7 +124,7 @@ fn parts(scene: &Scene<'_>, parts: &[Concern]) -> Markup {
     }
 }
 
-fn subject(scene: &Scene<'_>, row: &Concern) -> Markup {
+fn subject(scene: &Scene<'_>, row: &Concern) -> Html {
     html! {
         @match &row.member {
             Some(member) => a href=(scene.links.node(member)) { (text(&row.subject)) },

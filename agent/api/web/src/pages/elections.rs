@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use shared_cluster::election::{Election, OutageDuration};
 use shared_cluster::markup::timeline_svg;
 use shared_cluster::timeline::Timeline;
@@ -20,7 +20,7 @@ pub(crate) async fn page(request: PageRequest) -> PageResult {
     View::new("raft", |scene| Drawn { title: t!("Elections").to_owned(), content: draw(scene) }).reply()
 }
 
-fn draw(scene: &Scene<'_>) -> Markup {
+fn draw(scene: &Scene<'_>) -> Html {
     html! {
         h1 { (t!("Elections")) }
         (timeline(scene))
@@ -30,7 +30,7 @@ fn draw(scene: &Scene<'_>) -> Markup {
 }
 
 /// The role of each server over time.
-pub(super) fn timeline(scene: &Scene<'_>) -> Markup {
+pub(super) fn timeline(scene: &Scene<'_>) -> Html {
     let cluster = scene.cluster;
     let now = scene.cluster.now;
     let timeline = Timeline::of_elections(&cluster.elections, &cluster.servers, now);
@@ -39,7 +39,7 @@ pub(super) fn timeline(scene: &Scene<'_>) -> Markup {
 }
 
 /// The newest elections, with a column for each voter.
-pub(super) fn table(scene: &Scene<'_>, count: usize) -> Markup {
+pub(super) fn table(scene: &Scene<'_>, count: usize) -> Html {
     let elections: Vec<&Election> = scene.cluster.elections.newest().take(count).collect();
     let mut voters: BTreeSet<&str> = elections.iter().flat_map(|it| it.votes.keys().map(String::as_str)).collect();
     let servers = scene.cluster.servers.iter().filter(|server| server.vote == Some(true));
@@ -63,7 +63,7 @@ pub(super) fn table(scene: &Scene<'_>, count: usize) -> Markup {
     }
 }
 
-fn row(scene: &Scene<'_>, election: &Election, voters: &BTreeSet<&str>) -> Markup {
+fn row(scene: &Scene<'_>, election: &Election, voters: &BTreeSet<&str>) -> Html {
     let (word, mark) = outcome_word(election.outcome);
     html! {
         tr data-key={ (election.term) "/" (election.candidate) } {
@@ -79,7 +79,7 @@ fn row(scene: &Scene<'_>, election: &Election, voters: &BTreeSet<&str>) -> Marku
     }
 }
 
-fn vote(answer: Option<VoteAnswer>) -> Markup {
+fn vote(answer: Option<VoteAnswer>) -> Html {
     let class = if answer == Some(VoteAnswer::Granted) { "" } else { "faint" };
     html! { span .(class) { (vote_answer_word(answer)) } }
 }

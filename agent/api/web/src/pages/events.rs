@@ -1,6 +1,6 @@
 //! The latest events of the cluster, as far as this agent has them.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use shared_acl::Resource;
 use shared_cluster::mark::Mark;
 use shared_cluster::wording::event_text;
@@ -103,7 +103,7 @@ fn admits(filter: &RowFilter, line: &Line) -> bool {
     })
 }
 
-fn draw(scene: &Scene<'_>, address: &ListAddress, kind: Option<&str>, rows: &[Line]) -> Markup {
+fn draw(scene: &Scene<'_>, address: &ListAddress, kind: Option<&str>, rows: &[Line]) -> Html {
     let has_more = rows.len() > ROWS as usize;
     let shown = &rows[..rows.len().min(ROWS as usize)];
     let link = |kind: &str| query([("filter", address.filter.as_str()), ("kind", kind)]);
@@ -130,7 +130,7 @@ fn draw(scene: &Scene<'_>, address: &ListAddress, kind: Option<&str>, rows: &[Li
     }
 }
 
-pub(super) fn event_row(scene: &Scene<'_>, row: &Line) -> Markup {
+pub(super) fn event_row(scene: &Scene<'_>, row: &Line) -> Html {
     let Line { event, mark, text: words, times } = row;
     html! {
         tr data-key=(event.id) {

@@ -1,7 +1,7 @@
 //! The history of keys: the versions of one, or the writes and the deleted keys below a folder.
 
 use agent_store::history::{HistoryQuery, Selection};
-use maud::{Markup, html};
+use maud::{Html, html};
 use shared_acl::Resource;
 use shared_api::kv_history::{History, Prefix, Version, View as Rows};
 use shared_cluster::change_request::key_argument;
@@ -65,7 +65,7 @@ pub(super) async fn status(request: &PageRequest, name: &str) -> Option<History>
 }
 
 /// Draws the tabs that switch between a folder's writes and its deleted keys.
-pub(super) fn tabs(links: &Links, prefix: &str, here: Option<Rows>) -> Markup {
+pub(super) fn tabs(links: &Links, prefix: &str, here: Option<Rows>) -> Html {
     let keys = Selection::Prefix(prefix.to_owned());
     html! {
         @for (view, title) in [(Rows::Writes, t!("History")), (Rows::Deleted, t!("Deleted keys"))] {
@@ -75,7 +75,7 @@ pub(super) fn tabs(links: &Links, prefix: &str, here: Option<Rows>) -> Markup {
 }
 
 /// Draws the change of value and flags between two versions. A version is `None` if the key did not exist.
-pub(super) fn difference(before: Option<&Version>, after: Option<&Version>) -> Markup {
+pub(super) fn difference(before: Option<&Version>, after: Option<&Version>) -> Html {
     let absent = Version { deleted: true, ..Version::default() };
     let before = before.unwrap_or(&absent);
     let after = after.unwrap_or(&absent);
@@ -91,7 +91,7 @@ pub(super) fn difference(before: Option<&Version>, after: Option<&Version>) -> M
     }
 }
 
-fn draw(scene: &Scene<'_>, query: &HistoryQuery, history: &History) -> Markup {
+fn draw(scene: &Scene<'_>, query: &HistoryQuery, history: &History) -> Html {
     let links = scene.links;
     let path = query.keys.name();
     let (folder, name) = path.split_at(path.rfind('/').map_or(0, |at| at + 1));
@@ -128,7 +128,7 @@ fn draw(scene: &Scene<'_>, query: &HistoryQuery, history: &History) -> Markup {
 }
 
 /// Says whether the deletion of a key or a folder can be undone, by its [`status`].
-pub(super) fn note_on_deletion(status: Option<&History>, is_folder: bool) -> Markup {
+pub(super) fn note_on_deletion(status: Option<&History>, is_folder: bool) -> Html {
     match status {
         None => {
             marked(Mark::Warning, t!("This may be final: whether the servers keep deleted values is unknown here."))
@@ -147,13 +147,13 @@ fn trash_note() -> &'static str {
     )
 }
 
-fn reach(prefix: &Prefix) -> Markup {
+fn reach(prefix: &Prefix) -> Html {
     let name = if prefix.prefix.is_empty() { t!("all keys") } else { &prefix.prefix };
     let words = t!("{name}: recorded since index {index}", name, index = prefix.since_index);
     html! { p .faint { (text(&words)) ", " (Clock(prefix.since_time)) } }
 }
 
-fn versions(links: &Links, query: &HistoryQuery, history: &History) -> Markup {
+fn versions(links: &Links, query: &HistoryQuery, history: &History) -> Html {
     let versions = &history.versions;
     let has_oldest = query.offset + versions.len() >= history.total;
     let shown = if has_oldest { versions.len() } else { versions.len().saturating_sub(1).max(1) };
@@ -178,7 +178,7 @@ fn versions(links: &Links, query: &HistoryQuery, history: &History) -> Markup {
     }
 }
 
-fn writes(links: &Links, query: &HistoryQuery, history: &History) -> Markup {
+fn writes(links: &Links, query: &HistoryQuery, history: &History) -> Html {
     let folder = query.keys.name();
     let row = |version: &Version| {
         let key = Selection::Key(version.key.clone());
@@ -208,7 +208,7 @@ fn writes(links: &Links, query: &HistoryQuery, history: &History) -> Markup {
     }
 }
 
-fn author(version: &Version) -> Markup {
+fn author(version: &Version) -> Html {
     html! {
         @if let Some(author) = &version.author { (text(&author.description)) " " span .faint { (text(&author.accessor_id)) } }
     }
@@ -216,7 +216,7 @@ fn author(version: &Version) -> Markup {
 
 /// Draws the links to the newest and to older versions. Pages are not numbered, since large values make a page hold
 /// fewer versions.
-fn pager(links: &Links, query: &HistoryQuery, shown: usize, total: usize) -> Markup {
+fn pager(links: &Links, query: &HistoryQuery, shown: usize, total: usize) -> Html {
     let link = |offset| links.history_page(&query.keys, query.view, offset);
     let count = |count: usize| format::count(count as u64);
     let end = query.offset + shown;

@@ -9,7 +9,7 @@ use agent_store::history::Selection;
 use agent_store::list::{ListOf, ListQuery};
 use agent_store::query::KvEntry;
 use axum::http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use shared_cluster::change_request::{ChangeRequest, key_argument};
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
@@ -142,7 +142,7 @@ async fn show(
     View { notice, ..View::new("kv", draw) }.reply()
 }
 
-fn draw(scene: &Scene<'_>, key: &str, entry: &KvEntry, lock: &Lock, draft: Option<Draft>) -> Markup {
+fn draw(scene: &Scene<'_>, key: &str, entry: &KvEntry, lock: &Lock, draft: Option<Draft>) -> Html {
     let (folder, name) = split_key(key);
     let is_review = draft.is_some();
     html! {
@@ -185,7 +185,7 @@ fn editable(entry: &KvEntry) -> Option<Draft> {
     is_uniform.then(draft)
 }
 
-fn review(before: &[u8], after: &str) -> Markup {
+fn review(before: &[u8], after: &str) -> Html {
     let before_if_any = Some(before).filter(|before| !before.is_empty());
     let remarks = Change { key: "", before: before_if_any, after: after.as_bytes() }.remarks();
     html! {
@@ -199,7 +199,7 @@ fn review(before: &[u8], after: &str) -> Markup {
     }
 }
 
-fn value_form(scene: &Scene<'_>, draft: &Draft, is_review: bool) -> Markup {
+fn value_form(scene: &Scene<'_>, draft: &Draft, is_review: bool) -> Html {
     html! {
         form .dialog method="post" {
             (scene.token.field())
@@ -221,7 +221,7 @@ fn value_form(scene: &Scene<'_>, draft: &Draft, is_review: bool) -> Markup {
 }
 
 /// The value as text, indented JSON or a hex dump.
-fn value(entry: &KvEntry) -> Markup {
+fn value(entry: &KvEntry) -> Html {
     let start = &entry.value[..entry.value.len().min(SHOWN_BYTES_MAX / 4)];
     let is_cut = start.len() < entry.value.len();
     let lines = key_value::lines(start, ValueFormat::Auto);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use agent_backend::calls::kv::KvKeys;
 use agent_store::list::{ListOf, ListPage, ListRows, ListedKey};
-use maud::{Markup, html};
+use maud::{Html, html};
 use shared_acl::Resource;
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
@@ -70,7 +70,7 @@ fn with_deeper_keys(own: &ListPage, names: Vec<String>, prefix: &str, filter: &R
     ListPage { total, matched, rows: ListRows::Keys(rows), ..ListPage::default() }
 }
 
-fn draw(scene: &Scene<'_>, prefix: &str, address: &ListAddress, page: &ListPage, is_shallow: bool) -> Markup {
+fn draw(scene: &Scene<'_>, prefix: &str, address: &ListAddress, page: &ListPage, is_shallow: bool) -> Html {
     let rows = page.rows.keys();
     let (parent, name) = split_key(prefix);
     html! {
@@ -93,7 +93,7 @@ fn draw(scene: &Scene<'_>, prefix: &str, address: &ListAddress, page: &ListPage,
     }
 }
 
-fn key_row(links: &Links, prefix: &str, row: &ListedKey) -> Markup {
+fn key_row(links: &Links, prefix: &str, row: &ListedKey) -> Html {
     let is_key = row.entry.is_some() || !row.key.ends_with('/');
     let action = is_key.then_some("edit");
     let name = row.key.strip_prefix(prefix).unwrap_or(&row.key);

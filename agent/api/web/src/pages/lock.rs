@@ -5,7 +5,7 @@ use std::sync::Arc;
 use agent_backend::calls::session::SessionGet;
 use agent_store::query::{KvEntry, Session};
 use agent_stream::Filter;
-use maud::{Markup, html};
+use maud::{Html, html};
 use shared_cluster::locks::{LockChange, LockChangeKind, LockLog};
 use shared_cluster::mark::Mark;
 use shared_events::Level;
@@ -61,7 +61,7 @@ pub(super) fn name(session: &Session) -> String {
 }
 
 /// A link to the session, with the node.
-pub(super) fn holder(scene: &Scene<'_>, session: &Session) -> Markup {
+pub(super) fn holder(scene: &Scene<'_>, session: &Session) -> Html {
     let fields = &session.fields;
     html! {
         a href=(scene.links.session(&fields.id.to_string())) { (text(&name(session))) } " · "
@@ -71,7 +71,7 @@ pub(super) fn holder(scene: &Scene<'_>, session: &Session) -> Markup {
 
 impl Lock {
     /// Draws the lock's rows in a key's list of facts. Draws nothing for a key that is not known to have been locked.
-    pub(super) fn facts(&self, scene: &Scene<'_>) -> Markup {
+    pub(super) fn facts(&self, scene: &Scene<'_>) -> Html {
         let loss = self.change.as_ref().and_then(|change| Some((change, change.loss()?)));
         html! {
             @if let Some(id) = self.holder {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use agent_backend::calls::session::NodeSessions;
 use agent_store::command::CheckStatus;
 use agent_store::query::{Check, NodeHealth, Service, Session};
-use maud::{Markup, html};
+use maud::{Html, html};
 use shared_acl::Resource;
 use shared_cluster::member;
 use shared_go::addr::host_optional_port;
@@ -34,7 +34,7 @@ pub(super) async fn page(request: &PageRequest, node: Node) -> PageResult {
     .reply()
 }
 
-fn draw(scene: &Scene<'_>, node: &Node, sessions: &[Arc<Session>]) -> Markup {
+fn draw(scene: &Scene<'_>, node: &Node, sessions: &[Arc<Session>]) -> Html {
     html! {
         div .title {
             h1 { (text(&node.name)) }
@@ -63,7 +63,7 @@ fn draw(scene: &Scene<'_>, node: &Node, sessions: &[Arc<Session>]) -> Markup {
 }
 
 /// The first sessions of the node, with a link to all.
-fn session_panel(scene: &Scene<'_>, node: &Node, sessions: &[Arc<Session>]) -> Markup {
+fn session_panel(scene: &Scene<'_>, node: &Node, sessions: &[Arc<Session>]) -> Html {
     let all = scene.links.page(&["sessions"]) + &query([("filter", &*format!("node={}", node.name))]);
     html! {
         section .panel aria-labelledby="sessions" {
@@ -76,7 +76,7 @@ fn session_panel(scene: &Scene<'_>, node: &Node, sessions: &[Arc<Session>]) -> M
     }
 }
 
-fn actions(scene: &Scene<'_>, node: &Node) -> Markup {
+fn actions(scene: &Scene<'_>, node: &Node) -> Html {
     html! {
         div .actions {
             @for change in node_changes::CHANGES.iter().filter(|change| node_changes::is_offered(scene.cluster, node, change.kind)) {
@@ -97,7 +97,7 @@ fn explanation(node: &Node) -> Option<String> {
     })
 }
 
-fn facts(node: &Node) -> Markup {
+fn facts(node: &Node) -> Html {
     let record = node.record.as_ref().map(|record| &record.node.fields);
     let member = node.member.as_ref();
     let empty = BTreeMap::new();
@@ -134,7 +134,7 @@ fn checks_of<'a>(record: &'a NodeHealth, service: &'a Service) -> impl Iterator<
     record.checks.iter().filter(move |check| check.fields.service_id.eq_ignore_ascii_case(&service.fields.id))
 }
 
-fn service_panel(scene: &Scene<'_>, node: &Node, record: &NodeHealth, service: &Service) -> Markup {
+fn service_panel(scene: &Scene<'_>, node: &Node, record: &NodeHealth, service: &Service) -> Html {
     let fields = &service.fields;
     let address = if fields.address.is_empty() { &record.node.fields.address } else { &fields.address };
     html! {
@@ -151,7 +151,7 @@ fn service_panel(scene: &Scene<'_>, node: &Node, record: &NodeHealth, service: &
     }
 }
 
-fn check_panel(scene: &Scene<'_>, node: &Node, check: &Check) -> Markup {
+fn check_panel(scene: &Scene<'_>, node: &Node, check: &Check) -> Html {
     let fields = &check.fields;
     let history = history(&node.histories, check);
     let shown = shared_cluster::wording::check_output::masked(&fields.output);

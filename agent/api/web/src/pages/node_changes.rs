@@ -2,7 +2,7 @@
 //! impact and confirmation are those of the console.
 
 use agent_backend::calls::operator::AutopilotGet;
-use maud::{Markup, html};
+use maud::{Html, html};
 use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::health::maintenance_id;
 use shared_cluster::impact::{self, QuorumImpact};
@@ -208,7 +208,7 @@ impl Dialog {
         }
     }
 
-    fn draw(&self, scene: &Scene<'_>) -> Markup {
+    fn draw(&self, scene: &Scene<'_>) -> Html {
         let name = &self.node.name;
         let cluster = scene.cluster;
         let is_here = name == &cluster.node_name;
@@ -244,7 +244,7 @@ impl Dialog {
         }
     }
 
-    fn form(&self, scene: &Scene<'_>, back: &str) -> Markup {
+    fn form(&self, scene: &Scene<'_>, back: &str) -> Html {
         let action = match self.change.kind {
             OperationKind::Maintain if self.enables => t!("Enable"),
             OperationKind::Maintain => t!("Disable"),
@@ -318,7 +318,7 @@ impl Dialog {
     }
 }
 
-pub(super) fn sentences(sentences: &[Sentence]) -> Markup {
+pub(super) fn sentences(sentences: &[Sentence]) -> Html {
     html! {
         @for Sentence { lead, text: words } in sentences {
             p { @match lead {
@@ -330,7 +330,7 @@ pub(super) fn sentences(sentences: &[Sentence]) -> Markup {
 }
 
 /// The quorum now, after the change, and after a safer alternative.
-fn impact_table(node: &str, kind: OperationKind, impact: &QuorumImpact) -> Markup {
+fn impact_table(node: &str, kind: OperationKind, impact: &QuorumImpact) -> Html {
     let columns = consequences::quorum_columns(node, kind, impact);
     html! {
         table {

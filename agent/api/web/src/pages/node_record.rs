@@ -5,7 +5,7 @@ use std::sync::Arc;
 use agent_store::list::{CheckHistory, ListOf};
 use agent_store::query::{Check, NodeHealth};
 use agent_stream::snapshot::Key;
-use maud::Markup;
+use maud::Html;
 use shared_cluster::health::maintenance_id;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::OperationKind;
@@ -65,7 +65,7 @@ impl Node {
 }
 
 /// Draws `◐ in maintenance: kernel update` if a node's checks include the check of maintenance mode.
-pub(super) fn maintenance(checks: &[Arc<Check>]) -> Option<Markup> {
+pub(super) fn maintenance(checks: &[Arc<Check>]) -> Option<Html> {
     let id = maintenance_id(None);
     let check = checks.iter().find(|check| check.fields.id == id)?;
     Some(marked(Mark::Suspect, &wording::maintenance(&first_line(&check.fields.notes))))
@@ -82,7 +82,7 @@ pub(super) fn program(member: &MemberState) -> String {
 }
 
 /// The status of a member, or its role in Raft: `★ leader`.
-pub(super) fn status(scene: &Scene<'_>, name: &str, status: Option<MemberStatus>) -> Markup {
+pub(super) fn status(scene: &Scene<'_>, name: &str, status: Option<MemberStatus>) -> Html {
     let server = scene.cluster.servers.iter().find(|server| server.node == name && !name.is_empty());
     match (status, server) {
         (Some(MemberStatus::Alive), Some(server)) => marked(wording::server_mark(server), wording::role_word(server)),

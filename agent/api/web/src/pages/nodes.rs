@@ -6,7 +6,7 @@ use std::sync::Arc;
 use agent_store::list::{ListOf, ListPage, ListQuery, ListedMember, ListedNode};
 use agent_store::query::Check;
 use agent_stream::snapshot::Key;
-use maud::{Markup, html};
+use maud::{Html, html};
 use shared_acl::Resource;
 use shared_cluster::health::maintenance_id;
 use shared_cluster::mark::Mark;
@@ -102,7 +102,7 @@ fn draw(
     page: &ListPage,
     since: &HashMap<String, WallTime>,
     drained: &HashMap<String, Arc<Check>>,
-) -> Markup {
+) -> Html {
     let rows = page.rows.nodes();
     html! {
         div .title {
@@ -125,7 +125,7 @@ fn elements_query(status: &str) -> String {
     crate::links::query([("filter", &*format!("status={status}"))])
 }
 
-fn node_row(scene: &Scene<'_>, row: &ListedNode, since: Option<&WallTime>, drained: Option<&Arc<Check>>) -> Markup {
+fn node_row(scene: &Scene<'_>, row: &ListedNode, since: Option<&WallTime>, drained: Option<&Arc<Check>>) -> Html {
     html! {
         tr data-key=(row.name) {
             th .name scope="row" {

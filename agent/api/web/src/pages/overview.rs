@@ -9,7 +9,7 @@ use agent_store::query::Check;
 use agent_stream::snapshot::Key;
 use futures_util::FutureExt;
 use futures_util::future::join;
-use maud::{Markup, html};
+use maud::{Html, html};
 use shared_cluster::health::{Health, is_flapping, is_maintenance};
 use shared_cluster::impact::{CrashResult, Impact, Lost, impacts};
 use shared_cluster::mark::Mark;
@@ -127,7 +127,7 @@ fn draw(
     unregistered: &Unregistered,
     mut survey: Survey,
     lines: &[events::Line],
-) -> Markup {
+) -> Html {
     survey.agents.push(own_facts(scene));
     let rows = concerns(scene, checks, members, unregistered, &survey);
     let problems = attention::panel(scene, &rows, survey.conditions.as_ref(), checks.map(|page| page.counts));
@@ -150,7 +150,7 @@ fn draw(
     }
 }
 
-fn servers(scene: &Scene<'_>) -> Markup {
+fn servers(scene: &Scene<'_>) -> Html {
     let rows = &scene.cluster.servers;
     html! {
         section .panel aria-labelledby="servers" {
@@ -173,7 +173,7 @@ fn servers(scene: &Scene<'_>) -> Markup {
     }
 }
 
-fn server_row(scene: &Scene<'_>, row: &ServerRow) -> Markup {
+fn server_row(scene: &Scene<'_>, row: &ServerRow) -> Html {
     let number = |value: Option<u64>| value.map_or("?".to_owned(), format::count);
     let is_quiet = matches!(row.role, ServerRole::Leader | ServerRole::Unconfirmed) || row.up == Some(false);
     let contact = row.progress.contact_ms.map_or("?".to_owned(), format::millis);
@@ -194,7 +194,7 @@ fn server_row(scene: &Scene<'_>, row: &ServerRow) -> Markup {
 }
 
 /// The quorum after a crash of each server.
-fn impact(scene: &Scene<'_>) -> Markup {
+fn impact(scene: &Scene<'_>) -> Html {
     let rows = impacts(&scene.cluster.servers);
     html! {
         section .panel aria-labelledby="impact" {

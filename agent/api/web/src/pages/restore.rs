@@ -3,7 +3,7 @@
 
 use agent_store::history::{HistoryQuery, Point, RestoreTarget, Selection};
 use axum::http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use shared_api::kv_history::{Action, History, RESTORE_PATH, RestorePlan, View as Rows};
 use shared_cluster::change_request::key_argument;
 use shared_cluster::mark::Mark;
@@ -90,7 +90,7 @@ fn name(keys: &Selection) -> &str {
 
 /// Draws the form with the preview inside it. A live refresh leaves the form alone, so users confirm what they have
 /// read.
-fn form(scene: &Scene<'_>, keys: &Selection, index: u64, plan: &RestorePlan, versions: Option<&History>) -> Markup {
+fn form(scene: &Scene<'_>, keys: &Selection, index: u64, plan: &RestorePlan, versions: Option<&History>) -> Html {
     let is_prefix = matches!(keys, Selection::Prefix(_));
     let recurse = if is_prefix { " -recurse" } else { "" };
     let argument = key_argument(keys.name());
@@ -111,7 +111,7 @@ fn form(scene: &Scene<'_>, keys: &Selection, index: u64, plan: &RestorePlan, ver
     }
 }
 
-fn trash_notes(plan: &RestorePlan) -> Markup {
+fn trash_notes(plan: &RestorePlan) -> Html {
     let count = format::count(plan.existing as u64);
     html! {
         p { (marked(Mark::Quiet, t!("From the trash: only keys that recursive deletes have removed come back."))) }
@@ -122,7 +122,7 @@ fn trash_notes(plan: &RestorePlan) -> Markup {
 }
 
 /// Lists the keys by action, so that thousands of created keys cannot hide a deleted one.
-fn changes(plan: &RestorePlan) -> Markup {
+fn changes(plan: &RestorePlan) -> Html {
     let groups = [
         (Action::Delete, plan.deleted, Mark::Failed, t!("keys to delete")),
         (Action::Update, plan.updated, Mark::Warning, t!("keys to overwrite")),
@@ -142,7 +142,7 @@ fn changes(plan: &RestorePlan) -> Markup {
     }
 }
 
-fn difference(history: &History, index: u64, plan: &RestorePlan) -> Markup {
+fn difference(history: &History, index: u64, plan: &RestorePlan) -> Html {
     let versions = &history.versions;
     let has_oldest = versions.len() >= history.total;
     if plan.from_trash && has_oldest {

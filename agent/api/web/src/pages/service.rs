@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use agent_store::list::{CheckHistory, ListOf, ListPage};
 use agent_store::query::{Check, InstanceHealth};
-use maud::{Markup, html};
+use maud::{Html, html};
 use shared_cluster::health::{Health, is_flapping, is_maintenance};
 use shared_cluster::mark::Mark;
 use shared_cluster::wording;
@@ -53,7 +53,7 @@ pub(super) fn anchor(id: &str) -> String {
     shared_go::url::query(&format!("service-{id}"))
 }
 
-fn draw(scene: &Scene<'_>, name: &str, address: &ListAddress, page: &ListPage) -> Markup {
+fn draw(scene: &Scene<'_>, name: &str, address: &ListAddress, page: &ListPage) -> Html {
     let rows = page.rows.instances();
     html! {
         div .title { h1 { (text(name)) } (health(page.counts)) }
@@ -64,7 +64,7 @@ fn draw(scene: &Scene<'_>, name: &str, address: &ListAddress, page: &ListPage) -
     }
 }
 
-fn instance(scene: &Scene<'_>, row: &InstanceHealth, histories: &[CheckHistory]) -> Markup {
+fn instance(scene: &Scene<'_>, row: &InstanceHealth, histories: &[CheckHistory]) -> Html {
     let node = &row.node.fields;
     let service = &row.service.fields;
     let link = format!("{}#{}", scene.links.node(&node.name), anchor(&service.id));
@@ -100,7 +100,7 @@ pub(super) fn deciding_check(checks: &[Arc<Check>]) -> Option<&Arc<Check>> {
     })
 }
 
-fn instance_status(checks: &[Arc<Check>]) -> Markup {
+fn instance_status(checks: &[Arc<Check>]) -> Html {
     match deciding_check(checks) {
         _ if checks.iter().any(|check| is_maintenance(&check.fields.id)) => marked(Mark::Suspect, "maint"),
         Some(check) => check_status(check),
@@ -108,7 +108,7 @@ fn instance_status(checks: &[Arc<Check>]) -> Markup {
     }
 }
 
-pub(super) fn check_status(check: &Check) -> Markup {
+pub(super) fn check_status(check: &Check) -> Html {
     let status = check.fields.status_text();
     let word = if is_maintenance(&check.fields.id) { "maint" } else { status };
     marked(wording::check_mark(&check.fields.id, Health::parse(status)), word)
@@ -119,7 +119,7 @@ pub(super) fn history<'a>(histories: &'a [CheckHistory], check: &Check) -> Optio
 }
 
 /// The age of the current status, if this agent's server saw it begin.
-pub(super) fn since(scene: &Scene<'_>, history: Option<&CheckHistory>) -> Markup {
+pub(super) fn since(scene: &Scene<'_>, history: Option<&CheckHistory>) -> Html {
     let since = history.map(|history| WallTime::from_micros(history.changed_at));
     html! { @if let Some(since) = since { (Age { since, now: scene.cluster.now }) } @else { span .faint { "-" } } }
 }
@@ -132,7 +132,7 @@ pub(super) fn recent_changes(scene: &Scene<'_>, history: Option<&CheckHistory>) 
 }
 
 /// Draws a warning such as `flapped 4x in 10m` if the check is flapping.
-pub(super) fn flapping(scene: &Scene<'_>, history: Option<&CheckHistory>) -> Markup {
+pub(super) fn flapping(scene: &Scene<'_>, history: Option<&CheckHistory>) -> Html {
     let count = recent_changes(scene, history);
     html! { @if is_flapping(count) { " " (marked(Mark::Warning, &t!("flapped {count}x in 10m", count))) } }
 }

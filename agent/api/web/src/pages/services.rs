@@ -1,7 +1,7 @@
 //! The list of services.
 
 use agent_store::list::{ListOf, ListPage, ListedService};
-use maud::{Markup, html};
+use maud::{Html, html};
 use shared_acl::Resource;
 use shared_cluster::health::HealthCounts;
 use shared_cluster::mark::Mark;
@@ -30,7 +30,7 @@ pub(crate) async fn page(request: PageRequest) -> PageResult {
         .reply()
 }
 
-fn draw(scene: &Scene<'_>, address: &ListAddress, page: &ListPage) -> Markup {
+fn draw(scene: &Scene<'_>, address: &ListAddress, page: &ListPage) -> Html {
     let rows = page.rows.services();
     html! {
         div .title { h1 { (t!("Services")) } (health(page.counts)) }
@@ -41,7 +41,7 @@ fn draw(scene: &Scene<'_>, address: &ListAddress, page: &ListPage) -> Markup {
     }
 }
 
-fn service_row(scene: &Scene<'_>, row: &ListedService) -> Markup {
+fn service_row(scene: &Scene<'_>, row: &ListedService) -> Html {
     html! {
         tr data-key=(row.name) {
             th .name scope="row" { a href=(scene.links.service(&row.name)) { (text(&row.name)) } }
@@ -62,7 +62,7 @@ pub(super) fn counts(row: &ListedService) -> HealthCounts {
     }
 }
 
-fn status(counts: HealthCounts) -> Markup {
+fn status(counts: HealthCounts) -> Html {
     let word = match counts.mark() {
         Mark::Failed => "down",
         Mark::Warning => "degraded",

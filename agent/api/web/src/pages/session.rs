@@ -7,7 +7,7 @@ use agent_store::command::SessionBehavior;
 use agent_store::list::{ListOf, ListPage, ListQuery};
 use agent_store::query::Session;
 use agent_stream::Filter;
-use maud::{Markup, html};
+use maud::{Html, html};
 use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::locks::LockLog;
 use shared_cluster::mark::Mark;
@@ -66,7 +66,7 @@ fn ended(request: &PageRequest, id: &str) -> Failure {
     }))
 }
 
-fn draw(scene: &Scene<'_>, session: &Session, locks: &ListPage, log: &LockLog) -> Markup {
+fn draw(scene: &Scene<'_>, session: &Session, locks: &ListPage, log: &LockLog) -> Html {
     let fields = &session.fields;
     let checks: Vec<&str> = fields.check_ids().collect();
     let rows = locks.rows.locks();

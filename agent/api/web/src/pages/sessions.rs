@@ -2,7 +2,7 @@
 
 use agent_store::list::{ListOf, ListPage, ListedLock, ListedSession};
 use agent_store::query::Session;
-use maud::{Markup, html};
+use maud::{Html, html};
 use shared_acl::Resource;
 use shared_cluster::locks::LockLog;
 use shared_i18n::t;
@@ -42,7 +42,7 @@ pub(super) async fn page(request: PageRequest) -> PageResult {
 }
 
 /// The links between the two lists.
-fn lists(scene: &Scene<'_>, here: &str) -> Markup {
+fn lists(scene: &Scene<'_>, here: &str) -> Html {
     html! {
         nav .actions aria-label=(t!("Lists")) {
             @for (path, title) in [("sessions", t!("Sessions")), ("locks", t!("Locks"))] {
@@ -52,7 +52,7 @@ fn lists(scene: &Scene<'_>, here: &str) -> Markup {
     }
 }
 
-fn draw(scene: &Scene<'_>, address: &ListAddress, page: &ListPage) -> Markup {
+fn draw(scene: &Scene<'_>, address: &ListAddress, page: &ListPage) -> Html {
     let rows = page.rows.sessions();
     html! {
         div .title { h1 { (t!("Sessions")) } (lists(scene, "sessions")) }
@@ -63,7 +63,7 @@ fn draw(scene: &Scene<'_>, address: &ListAddress, page: &ListPage) -> Markup {
     }
 }
 
-fn session_row(scene: &Scene<'_>, row: &ListedSession) -> Markup {
+fn session_row(scene: &Scene<'_>, row: &ListedSession) -> Html {
     let fields = &row.session.fields;
     let id = fields.id.to_string();
     html! {
@@ -94,7 +94,7 @@ pub(super) async fn locks(request: PageRequest) -> PageResult {
     .reply()
 }
 
-fn draw_locks(scene: &Scene<'_>, address: &ListAddress, page: &ListPage, log: &LockLog) -> Markup {
+fn draw_locks(scene: &Scene<'_>, address: &ListAddress, page: &ListPage, log: &LockLog) -> Html {
     let rows = page.rows.locks();
     html! {
         div .title { h1 { (t!("Locks")) } (lists(scene, "locks")) }
@@ -111,14 +111,14 @@ pub(super) fn locks_table(
     total: u32,
     rows: &[ListedLock],
     log: &LockLog,
-) -> Markup {
+) -> Html {
     html! {
         (elements::table(LOCKS, address, "key", rows.iter().map(|row| lock_row(scene, row, log))))
         @if rows.is_empty() { (elements::empty(scene, SHOWN, total, t!("no locks"))) }
     }
 }
 
-fn lock_row(scene: &Scene<'_>, row: &ListedLock, log: &LockLog) -> Markup {
+fn lock_row(scene: &Scene<'_>, row: &ListedLock, log: &LockLog) -> Html {
     let fields = &row.session.fields;
     let id = fields.id.to_string();
     html! {

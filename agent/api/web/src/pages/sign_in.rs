@@ -3,7 +3,7 @@
 use agent_backend::Error;
 use agent_backend::calls::acl::TokenRead;
 use agent_store::query::{AclLink, AclTokenRow};
-use maud::{Markup, html};
+use maud::{Html, html};
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
 
@@ -41,7 +41,7 @@ async fn own_token(request: &PageRequest) -> Option<AclTokenRow> {
     request.reader.read(TokenRead::Secret(secret)).await.ok()?
 }
 
-fn draw(scene: &Scene<'_>, own: Option<&AclTokenRow>) -> Markup {
+fn draw(scene: &Scene<'_>, own: Option<&AclTokenRow>) -> Html {
     let reader = scene.reader;
     let names = |links: &[AclLink]| links.iter().map(|link| link.name.as_str()).collect::<Vec<_>>().join(", ");
     html! {

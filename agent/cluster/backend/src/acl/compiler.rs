@@ -12,8 +12,8 @@ use std::sync::{Arc, Weak};
 use agent_store::command::ANONYMOUS_TOKEN;
 use agent_store::query::AclIdentity;
 use parking_lot::Mutex;
+use rand::RngExt;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
 use shared_acl::{Authorizer, CompiledRules, DefaultPolicy, Holder, Rules, RulesError, TokenInfo};
 use siphasher::sip128::{Hasher128, SipHasher13};
 
@@ -63,7 +63,7 @@ struct Layer {
 
 impl Compiler {
     pub(super) fn new(default: DefaultPolicy) -> Self {
-        Self { default, needs_list: false, key: SmallRng::from_os_rng().random(), layers: Mutex::default() }
+        Self { default, needs_list: false, key: rand::make_rng::<SmallRng>().random(), layers: Mutex::default() }
     }
 
     pub(super) fn with_key_list_policy(self, needs_list: bool) -> Self {

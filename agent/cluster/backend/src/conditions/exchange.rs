@@ -68,7 +68,7 @@ impl Collector {
     async fn poll_members(self, lan: Gossip) {
         let mut members = lan.members();
         members.mark_changed();
-        for tick in 0_usize.. {
+        for tick in 0..=usize::MAX {
             if members.has_changed().unwrap_or(false) {
                 let current = Arc::clone(&members.borrow_and_update());
                 self.0.lock().follow(&current, || Uuid::new_v4().as_u64_pair().1);

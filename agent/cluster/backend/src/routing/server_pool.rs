@@ -17,8 +17,8 @@ use agent_runtime::{bulk, clock, conditions};
 use agent_store::command::{FORMAT, FORMAT_MIN};
 use futures_util::FutureExt;
 use parking_lot::{Mutex, MutexGuard};
+use rand::RngExt;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
 use shared_api::conditions::Kind;
 use shared_events::MemberState;
 use shared_time::{Moment, millis};
@@ -519,7 +519,7 @@ pub(crate) async fn response_unless_lost<T>(
 /// The time until the next change of server. It is random, so that agents started together do not change servers
 /// together.
 fn rebalance_after() -> Duration {
-    REBALANCE_EVERY + REBALANCE_STAGGER.mul_f64(SmallRng::from_os_rng().random())
+    REBALANCE_EVERY + REBALANCE_STAGGER.mul_f64(rand::make_rng::<SmallRng>().random())
 }
 
 /// The longest that a server holds this request, if it is a blocking query.

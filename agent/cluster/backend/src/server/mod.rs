@@ -37,7 +37,6 @@ use agent_runtime::tasks::Tasks;
 use agent_store::{Store, TooLarge};
 use futures_util::FutureExt;
 use parking_lot::Mutex;
-use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use shared_api::operator::OperatorHealth;
 use shared_events::RaftState;
@@ -118,7 +117,7 @@ impl LocalServer {
             format_of,
             options,
             caught_up_term: AtomicU64::default(),
-            rng: Mutex::new(SmallRng::from_os_rng()),
+            rng: Mutex::new(rand::make_rng::<SmallRng>()),
             health,
             latencies: Latencies::new(),
             write_permits: Semaphore::new(WRITES.max()),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use agent_runtime::{bulk, clock};
 use agent_store::{Store, Topic};
 use futures_util::FutureExt;
-use rand::Rng;
+use rand::RngExt;
 use shared_acl::Authorizer;
 use shared_api::prepared_query::ServiceQuery;
 use shared_time::{Moment, millis};

@@ -20,7 +20,6 @@ use std::net::{IpAddr, Ipv4Addr};
 use agent_runtime::clock;
 use agent_store::command::Command;
 use parking_lot::Mutex;
-use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use self::misses::Misses;
@@ -39,7 +38,7 @@ const REQUEST_WEIGHT: f64 = 4096.0;
 const SECRET_BYTES_MAX: usize = 128;
 
 thread_local! {
-    static RNG: RefCell<SmallRng> = RefCell::new(SmallRng::from_os_rng());
+    static RNG: RefCell<SmallRng> = RefCell::new(rand::make_rng::<SmallRng>());
 }
 
 tokio::task_local! {

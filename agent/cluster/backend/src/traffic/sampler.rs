@@ -6,7 +6,7 @@
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use shared_time::Moment;
 

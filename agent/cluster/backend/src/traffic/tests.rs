@@ -1,6 +1,7 @@
 //! Seeded floods through the sampler, the sketch and the grouping.
 
 use agent_rpc::msgpack::StructWriter;
+use rand::SeedableRng;
 use shared_time::Moment;
 
 use super::sketch::{ENTRIES_MAX, PERIODS};

@@ -12,7 +12,7 @@ use openraft::errors::RaftError;
 use openraft::network::{RPCOption, RaftNetworkFactory as _, RaftNetworkV2 as _};
 use openraft::raft::{VoteRequest, VoteResponse};
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use shared_time::Moment;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;

@@ -10,7 +10,7 @@ use agent_runtime::clock;
 use agent_runtime::tasks::Tasks;
 use openraft::async_runtime::WatchReceiver as _;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use shared_events::RaftState;
 use tokio::sync::watch;
 use tokio::time::timeout;

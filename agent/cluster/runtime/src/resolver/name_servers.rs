@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use hickory_proto::op::{Edns, Message, MessageType, Query, ResponseCode};
 use hickory_proto::rr::{Name, RecordType};
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
-use rand::{Rng, SeedableRng};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::timeout;
@@ -133,7 +133,7 @@ impl NameServers {
     async fn ask(&self, question: Query) -> Result<Option<Message>, QueryError> {
         let mut servers = self.addresses.clone();
         if self.options.rotate {
-            servers.shuffle(&mut SmallRng::from_os_rng());
+            servers.shuffle(&mut rand::make_rng::<SmallRng>());
         }
         let is_denial = |response: &Message| response.metadata.response_code == ResponseCode::NXDomain;
         let mut attempts = self.options.attempts.max(1);
@@ -183,7 +183,7 @@ impl NameServers {
     async fn exchange(&self, question: &Query, server: SocketAddr) -> io::Result<Message> {
         let mut query = Message::query();
         // A forged response has to guess this ID and the port.
-        query.metadata.id = SmallRng::from_os_rng().random();
+        query.metadata.id = rand::make_rng::<SmallRng>().random();
         query.metadata.recursion_desired = true;
         query.add_query(question.clone());
         if self.options.edns0 {

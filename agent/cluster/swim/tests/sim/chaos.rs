@@ -4,8 +4,8 @@
 //! is shrunk and printed with its seed and commit. The invariant checker is tested as well: it has to find each of the
 //! injected bugs.
 
+use rand::RngExt;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
 
 use super::injected_bug::InjectedBug;
 use super::schedule::Schedule;
@@ -25,7 +25,7 @@ pub(super) fn seeds(runs: u64) -> std::ops::Range<u64> {
     match (number("SIM_SEED"), number("SIM_RUNS")) {
         (Some(seed), _) => seed..seed + 1,
         (None, Some(runs)) => {
-            let first = SmallRng::from_os_rng().random_range(0..u64::MAX / 2);
+            let first = rand::make_rng::<SmallRng>().random_range(0..u64::MAX / 2);
             println!("{runs} seeds from SIM_SEED={first}");
             first..first + runs
         }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use agent_swim::timing::Timing;
-use rand::Rng;
+use rand::RngExt;
 use shared_events::MemberStatus;
 
 use super::chaos::{number, seeds};

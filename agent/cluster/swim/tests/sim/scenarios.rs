@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use agent_swim::timing::Timing;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::SliceRandom;
 use shared_events::MemberStatus;
 

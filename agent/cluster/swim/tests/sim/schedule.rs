@@ -9,7 +9,7 @@ use std::time::Duration;
 use agent_swim::timing::Timing;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use shared_events::{MemberEvent, MemberStatus};
 
 use super::injected_bug::InjectedBug;

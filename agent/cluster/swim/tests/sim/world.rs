@@ -15,7 +15,7 @@ use agent_swim::{
     stream,
 };
 use rand::rngs::SmallRng;
-use rand::{RngCore, SeedableRng};
+use rand::{Rng, SeedableRng};
 use shared_events::{MemberStatus, Pool};
 use shared_time::Moment;
 

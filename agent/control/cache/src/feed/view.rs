@@ -11,8 +11,8 @@ use agent_rpc::DialError;
 use bytes::{Bytes, BytesMut};
 use h2::RecvStream;
 use hyper::HeaderMap;
+use rand::RngExt;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
 use tokio::time::{sleep, timeout};
 
 use super::Feed;
@@ -85,7 +85,7 @@ impl<'a> Subscriber<'a> {
 
     /// Subscribes again and again, and returns when no server takes the subscription.
     pub(super) async fn run(mut self) {
-        let mut rng = SmallRng::from_os_rng();
+        let mut rng: SmallRng = rand::make_rng();
         let mut tried = Vec::new();
         while let Some(server) = self.feed.backend.view_servers().into_iter().find(|it| !tried.contains(it)) {
             let lifetime = Duration::from_millis(rng.random_range(LIFETIME_MS));

@@ -133,11 +133,11 @@ impl fmt::Display for LogLine {
 }
 
 /// The time in the zone of this host.
-fn zoned(at: WallTime) -> jiff::Zoned {
+fn zoned(at: WallTime) -> jiff::ZonedDateTime {
     static ZONE: OnceLock<TimeZone> = OnceLock::new();
     let zone = ZONE.get_or_init(TimeZone::system);
     let stamp = jiff::Timestamp::from_microsecond(at.micros()).unwrap_or(jiff::Timestamp::UNIX_EPOCH);
-    stamp.to_zoned(zone.clone())
+    stamp.to_zoned_datetime(zone.clone())
 }
 
 /// Local time in RFC 3339, with these formats for the fraction and the offset. Go: the offset of UTC is `Z`.

@@ -11,8 +11,8 @@ use std::net::TcpStream;
 use std::thread::sleep;
 use std::time::Duration;
 
+use rand::RngExt;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
 
 use self::judge::Absence;
 pub(crate) use self::workload::{Workload, settings};
@@ -66,7 +66,7 @@ impl Run {
             return None;
         }
         self.workload.await_tick();
-        sleep(SmallRng::from_os_rng().random_range(Duration::ZERO..WRITE_TIME));
+        sleep(rand::make_rng::<SmallRng>().random_range(Duration::ZERO..WRITE_TIME));
         let began = self.programs.now();
         self.take(&Step { verb: verb.clone(), words: words.to_vec() });
         Some(began)

@@ -4,7 +4,7 @@ use std::ffi::CStr;
 use std::time::Duration;
 
 use libc::{CLOCK_REALTIME, CLOCK_REALTIME_COARSE, c_char, c_int, c_uint, c_void, clockid_t, pid_t, timespec};
-use rand::RngCore;
+use rand::Rng;
 
 use crate::kernel;
 

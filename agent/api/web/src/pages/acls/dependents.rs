@@ -2,7 +2,7 @@
 
 use agent_backend::calls::acl::{RoleList, TokenList};
 use agent_backend::calls::login::RuleList;
-use maud::{Markup, html};
+use maud::{Html, html};
 use shared_api::acl::Link;
 use shared_cluster::dependents::{AclObject, AclRecords, Dependents};
 use shared_cluster::operation::Confirmation;
@@ -38,7 +38,7 @@ impl Guard {
         change::is_confirmed(&self.confirmation, fields.text("confirm"))
     }
 
-    pub(super) fn draw(&self) -> Markup {
+    pub(super) fn draw(&self) -> Html {
         let effects = change::effects(|named_max| self.dependents.lines(named_max));
         html! { (effects) (change::confirmation(&self.confirmation)) }
     }

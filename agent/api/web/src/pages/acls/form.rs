@@ -1,7 +1,7 @@
 //! The form that creates or changes a token, a policy or a role.
 
 use agent_store::query::{AclGrants, AclLink};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::Confirmation;
@@ -188,7 +188,7 @@ pub(super) async fn page(request: PageRequest, kind: Kind, item: Option<Item>) -
     View { notice, ..View::new("", draw) }.reply()
 }
 
-fn fields(kind: Kind, draft: &Draft, is_new: bool) -> Markup {
+fn fields(kind: Kind, draft: &Draft, is_new: bool) -> Html {
     let has_grants = kind != Kind::Policy;
     html! {
         @if kind != Kind::Token { (line("name", t!("Name"), &draft.name, t!("letters, digits, - and _"))) }
@@ -211,7 +211,7 @@ fn fields(kind: Kind, draft: &Draft, is_new: bool) -> Markup {
     }
 }
 
-fn line(name: &str, title: &str, value: &str, hint: &str) -> Markup {
+fn line(name: &str, title: &str, value: &str, hint: &str) -> Html {
     html! {
         div .field {
             label for=(name) { (title) }
@@ -221,7 +221,7 @@ fn line(name: &str, title: &str, value: &str, hint: &str) -> Markup {
     }
 }
 
-fn area(name: &str, title: &str, value: &str, hint: &str, rows: u8) -> Markup {
+fn area(name: &str, title: &str, value: &str, hint: &str, rows: u8) -> Html {
     html! {
         div .field {
             label for=(name) { (title) }

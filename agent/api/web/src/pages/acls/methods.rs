@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use agent_backend::calls::login::{MethodList, RuleList};
-use maud::{Markup, html};
+use maud::{Html, html};
 use shared_api::login::{AuthMethod, BindingRule};
 use shared_i18n::t;
 
@@ -34,7 +34,7 @@ pub(super) async fn page(request: PageRequest) -> PageResult {
     View::new("", draw).reply()
 }
 
-fn draw_method(scene: &Scene<'_>, method: &AuthMethod, rules: &[Arc<BindingRule>]) -> Markup {
+fn draw_method(scene: &Scene<'_>, method: &AuthMethod, rules: &[Arc<BindingRule>]) -> Html {
     let tokens =
         scene.links.page(&["acls", Kind::Token.path()]) + &query([("filter", &*format!("login={}", method.name))]);
     html! {

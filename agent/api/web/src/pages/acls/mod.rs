@@ -13,7 +13,7 @@ use agent_backend::calls::acl::{PolicyList, PolicyRead, RoleList, RoleRead, Toke
 use agent_store::command::Secret;
 use agent_store::list::ListPage;
 use agent_store::query::{AclGrants, AclLink, AclPolicy, AclRoleRow, AclTokenRow};
-use maud::{Markup, html};
+use maud::{Html, html};
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::Confirmation;
 use shared_i18n::t;
@@ -276,7 +276,7 @@ impl Item {
     }
 }
 
-fn lists(scene: &Scene<'_>, here: Option<Kind>) -> Markup {
+fn lists(scene: &Scene<'_>, here: Option<Kind>) -> Html {
     html! {
         nav .actions aria-label=(t!("Lists")) {
             @for kind in Kind::ALL {
@@ -287,7 +287,7 @@ fn lists(scene: &Scene<'_>, here: Option<Kind>) -> Markup {
     }
 }
 
-fn draw_list(scene: &Scene<'_>, kind: Kind, address: &ListAddress, page: &ListPage, rows: &[Item]) -> Markup {
+fn draw_list(scene: &Scene<'_>, kind: Kind, address: &ListAddress, page: &ListPage, rows: &[Item]) -> Html {
     html! {
         div .title {
             h1 { (kind.title()) }
@@ -301,7 +301,7 @@ fn draw_list(scene: &Scene<'_>, kind: Kind, address: &ListAddress, page: &ListPa
     }
 }
 
-fn draw_row(scene: &Scene<'_>, kind: Kind, row: &Item) -> Markup {
+fn draw_row(scene: &Scene<'_>, kind: Kind, row: &Item) -> Html {
     html! {
         tr data-key=(row.id) {
             th .name scope="row" { a href=(self::address(scene.links, kind, row.id, "")) { (text(&row.name)) } }
@@ -316,11 +316,11 @@ fn draw_row(scene: &Scene<'_>, kind: Kind, row: &Item) -> Markup {
     }
 }
 
-fn tags(scene: &Scene<'_>, kind: Kind, links: &[AclLink]) -> Markup {
+fn tags(scene: &Scene<'_>, kind: Kind, links: &[AclLink]) -> Html {
     html! { @for link in links { a .tag href=(address(scene.links, kind, link.id, "")) { (text(&link.name)) } " " } }
 }
 
-fn draw_item(scene: &Scene<'_>, kind: Kind, item: &Item) -> Markup {
+fn draw_item(scene: &Scene<'_>, kind: Kind, item: &Item) -> Html {
     let with_it = |list: Kind, field: &str| {
         scene.links.page(&["acls", list.path()])
             + &crate::links::query([("filter", &*format!("{field}={}", item.name))])
@@ -357,7 +357,7 @@ fn draw_item(scene: &Scene<'_>, kind: Kind, item: &Item) -> Markup {
 }
 
 /// Draws a token's secret, folded away at first, since others may see the screen.
-fn secret(scene: &Scene<'_>, secret: &str) -> Markup {
+fn secret(scene: &Scene<'_>, secret: &str) -> Html {
     let hint = scene.reader.why_hidden(t!("your token may not read it"));
     html! {
         @if secret == Secret::HIDDEN { (marked(Mark::Unknown, hint)) } @else {

@@ -44,8 +44,8 @@ const PUSHES_PER_QUEUE_SAMPLE: u64 = 30;
 /// servers, until `end`.
 pub async fn push_gauges(context: Arc<Context>, end: CancellationToken) {
     let push = async {
-        for count in 0.. {
-            if count % PUSHES_PER_QUEUE_SAMPLE == 0 {
+        for count in (0..PUSHES_PER_QUEUE_SAMPLE).cycle() {
+            if count == 0 {
                 gauges::sample_queues(&context);
             }
             context.monitoring.telemetry.push_gauges(gauges::read_gauges(&context).await);

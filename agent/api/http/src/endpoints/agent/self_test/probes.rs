@@ -11,7 +11,6 @@ use agent_runtime::clock;
 use agent_runtime::scope::PerAgent;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
-use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 use shared_api::self_test::{Path, Probe, SelfTest};
@@ -94,8 +93,8 @@ impl Sample {
         let others = live.filter(|member| member.name != own_name);
         let (servers, clients): (Vec<_>, Vec<_>) =
             others.partition(|member| ConsulServer::from_member(member).is_some());
-        let mut rng = SmallRng::from_os_rng();
-        let chosen = servers.choose_multiple(&mut rng, SAMPLE_MAX).chain(clients.choose_multiple(&mut rng, SAMPLE_MAX));
+        let mut rng: SmallRng = rand::make_rng();
+        let chosen = servers.sample(&mut rng, SAMPLE_MAX).chain(clients.sample(&mut rng, SAMPLE_MAX));
         let mut members: Vec<_> = chosen.copied().cloned().collect();
         members.sort_unstable_by(|a, b| a.name.cmp(&b.name));
         Self { skipped: servers.len() + clients.len() - members.len(), members }
