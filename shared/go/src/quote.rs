@@ -1,7 +1,9 @@
 //! Go's string literals: writes them as `%q` does, for Consul's messages that repeat their input, and reads their
-//! escapes, for filters and HCL.
+//! escapes, for filters.
 
 use std::fmt::{self, Write};
+
+use unicode_properties::{GeneralCategoryGroup, UnicodeGeneralCategory};
 
 pub struct Quoted<'a>(pub &'a str);
 
@@ -30,7 +32,7 @@ impl fmt::Display for Quoted<'_> {
 
 /// Why the text after a backslash is no escape.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum EscapeError {
+enum EscapeError {
     /// No escape begins with that character.
     Unknown,
     /// Digits are missing, or their number is out of range.
@@ -67,7 +69,7 @@ pub fn unquote(quote: char, text: &str) -> Option<String> {
 
 /// Interprets the escape after a backslash, and returns the remaining text. `\x` and octal escapes are bytes, not
 /// characters.
-pub fn push_escape<'a>(text: &'a str, bytes: &mut Vec<u8>) -> Result<&'a str, EscapeError> {
+fn push_escape<'a>(text: &'a str, bytes: &mut Vec<u8>) -> Result<&'a str, EscapeError> {
     let (kind, rest) = text.split_at_checked(1).ok_or(EscapeError::Unknown)?;
     let (byte, rest) = match kind.as_bytes()[0] {
         b'a' => (0x07, rest),
@@ -97,9 +99,7 @@ pub fn is_printable(one: char) -> bool {
     match one {
         ' '..='~' => true,
         one if one.is_ascii() => false,
-        // Rust's debug format escapes the same characters. A letter comes first, since a combining mark at the start
-        // would be escaped.
-        one => format!("a{one}").escape_debug().count() == 2,
+        one => !matches!(one.general_category_group(), GeneralCategoryGroup::Separator | GeneralCategoryGroup::Other),
     }
 }
 

@@ -137,7 +137,7 @@ mod tests {
 
     #[test]
     fn unprintable_characters_are_detected() {
-        for good in ["a b", "é", "😀", "\u{fffd}", "e\u{301}", "\"'\\"] {
+        for good in ["a b", "é", "😀", "\u{fffd}", "e\u{301}", "\u{2764}\u{fe0f}", "हिंदी", "\"'\\"] {
             assert!(is_printable(good), "{good:?}");
         }
         for bad in ["\t", "\u{7f}", "\u{a0}", "\u{2028}", "\u{200b}", "\u{e000}"] {
