@@ -246,12 +246,16 @@ impl Swim {
     fn too_old_in<'a>(&self, members: &[(Alive<'a>, State)]) -> Option<Alive<'a>> {
         let policy = self.admission.policy.as_ref()?;
         let living = members.iter().filter(|(_, state)| matches!(state, State::Alive | State::Suspect));
-        let mut living = living.map(|(alive, _)| *alive);
+        let living = living.map(|(alive, _)| *alive);
         let is_us = |alive: &Alive<'_>| alive.node == &*self.me && alive.address == self.config.address;
         if living.clone().any(|alive| is_us(&alive) || self.server_of(&alive).is_some()) {
             return None;
         }
-        living.find(|alive| matches!(policy.check(alive.node, &to_tags(alive.meta)), Err(Rejection::TooOld { .. })))
+        let is_old =
+            |alive: &Alive<'_>| matches!(policy.check(alive.node, &to_tags(alive.meta)), Err(Rejection::TooOld { .. }));
+        // While the servers are down, a forgotten client must not keep the other clients from them.
+        let are_all_old = living.clone().all(|alive| is_old(&alive));
+        living.filter(is_old).find(|alive| are_all_old || ServerTags::parse(&to_tags(alive.meta)).is_some())
     }
 
     pub(super) fn reject(&mut self, now: Moment, alive: &Alive<'_>, rejection: &Rejection, out: &mut Output) {

@@ -177,6 +177,10 @@ fn a_member_is_hidden_while_it_is_a_stranger() {
         assert_eq!(agent.hosts(), "01");
         agent.accepts(&[(2, NEW)]);
         assert_eq!(agent.hosts(), "012");
+        agent.accepts(&[(2, OTHER)]);
+        assert_eq!(agent.hosts(), "01");
+        agent.accepts(&[(2, CLIENT)]);
+        assert_eq!(agent.hosts(), "012");
     }
 }
 
@@ -211,8 +215,9 @@ fn a_pool_that_is_too_old_is_refused_and_such_an_agent_in_ours_is_left_out() {
         for old in TOO_OLD {
             let mut agent = Agent::new(own);
             assert!(agent.accepts(&[(1, OURS), (9, old)]), "{own}: {old}");
-            assert!(!agent.accepts(&[(9, old)]) && !agent.accepts(&[(8, CLIENT), (9, old)]), "{own}: {old}");
+            assert!(!agent.accepts(&[(9, old)]), "{own}: {old}");
             assert_eq!(agent.hosts(), "01");
+            assert_eq!(agent.accepts(&[(8, CLIENT), (9, old)]), old.contains(CLIENT), "{own}: {old}");
         }
     }
 }
@@ -220,9 +225,9 @@ fn a_pool_that_is_too_old_is_refused_and_such_an_agent_in_ours_is_left_out() {
 #[test]
 fn no_agent_joins_a_pool_that_is_too_old() {
     for own in [OURS, NEW, CLIENT] {
-        for old in TOO_OLD {
-            let out = Agent::new(own).join_with_slow_tcp(&[(8, CLIENT), (9, old)]);
-            assert_eq!(join_rejection(out), Some(Rejection::TooOld { name: "9".to_owned() }), "{own}: {old}");
+        for pool in [&[(8, CLIENT), (9, TOO_OLD[0])][..], &[(8, CLIENT), (9, TOO_OLD[1])], &[(9, TOO_OLD[2])]] {
+            let out = Agent::new(own).join_with_slow_tcp(pool);
+            assert_eq!(join_rejection(out), Some(Rejection::TooOld { name: "9".to_owned() }), "{own}: {pool:?}");
         }
     }
 }

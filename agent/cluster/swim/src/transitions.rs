@@ -194,6 +194,12 @@ impl Swim {
             self.failed -= 1;
         }
         out.members_changed |= was_dead_or_left || was_suspect || differs || versions_changed;
+        // Only servers are reviewed as strangers, so one that returns as a client would stay hidden.
+        let is_client = !self.servers.contains_key(name);
+        if is_client && self.members.get_mut(name).is_some_and(|member| std::mem::take(&mut member.is_hidden)) {
+            self.notify_member(name, provenance, MemberEvent::Joined, out);
+            return;
+        }
         if was_dead_or_left {
             self.notify_member(name, provenance, MemberEvent::Rejoined, out);
             return;
