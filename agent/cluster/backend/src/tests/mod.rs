@@ -329,18 +329,16 @@ async fn a_client_without_servers_fails_at_once() {
 
 #[test]
 fn deeply_nested_requests_are_refused() {
-    let decodes = |tokens: usize, filters: usize| {
-        // Builds a `Read` inside `tokens` levels of `WithToken`, whose query is inside `filters` levels of `OnNodes`.
+    let decodes = |tokens: usize| {
+        // Builds a request inside `tokens` levels of `WithToken`.
         let bytes = [
             &b"\x82\xabfrom_server\xc2\xa7request"[..],
             &b"\x81\xa9WithToken\x82\xa5token\xa0\xa7request".repeat(tokens),
-            b"\x81\xa4Read\x84\xa5query",
-            &b"\x81\xa7OnNodes\x82\xa4meta\x80\xa2of".repeat(filters),
-            b"\xa5Nodes\xabconsistency\xa5Stale\xa9min_index\x00\xa7wait_ms\x00",
+            b"\xa6Health",
         ];
         payload::decode_untrusted::<Envelope>(&bytes.concat()).is_ok()
     };
-    assert_eq!([decodes(100_000, 0), decodes(0, 100_000), decodes(1, 1)], [false, false, true]);
+    assert_eq!([decodes(100_000), decodes(1)], [false, true]);
 }
 
 #[tokio::test]

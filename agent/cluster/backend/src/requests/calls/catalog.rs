@@ -204,8 +204,7 @@ impl Read for CatalogNode {
         Ok(readable_services(self.run(store), token))
     }
 
-    /// Agents of earlier versions report index 1 for a node that does not exist. A blocking query with index 1
-    /// therefore waits until the node exists.
+    /// A caller may hold index 1 for a node that does not exist, so such a blocking query waits until it does.
     fn has_changed(&self, store: &Store, index: u64) -> bool {
         self.index(store) > index && (index != 1 || self.run(store).is_some())
     }

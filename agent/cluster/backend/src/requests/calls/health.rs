@@ -242,9 +242,15 @@ pub struct ServiceHealth {
     pub service: String,
     pub tag: Option<String>,
     /// Always false, and sent only because servers of 0.7.0 need the field.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "only_false")]
     pub passing_only: bool,
     pub node_meta: NodeMeta,
+}
+
+/// Refuses the filter that a server of 0.7.0 may pass on for an older client, which would trust the unfiltered answer.
+fn only_false<'de, D: serde::Deserializer<'de>>(from: D) -> Result<bool, D::Error> {
+    let refusal = || serde::de::Error::custom("passing_only is of a release before 0.7.0: upgrade that agent");
+    if bool::deserialize(from)? { Err(refusal()) } else { Ok(false) }
 }
 
 impl ServiceHealth {

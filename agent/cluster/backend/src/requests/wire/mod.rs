@@ -282,8 +282,8 @@ impl From<Error> for Response {
             Error::TooManyWaiting(limit) => WireError::TooManyWaiting(u64::try_from(limit).unwrap_or(u64::MAX)),
             Error::PermissionDenied(_) => WireError::PermissionDenied,
             Error::AclNotFound(_) => WireError::AclNotFound,
-            // `RateExceeded` and `Remote` do not occur here: the loop above has unwrapped every `Remote`, and only
-            // clients exceed a rate, but they answer no requests.
+            // `RateExceeded` and `Remote` do not occur here: the loop above has unwrapped every `Remote`, and the
+            // requests of other agents count against no rate.
             Error::Unreachable(_) | Error::RateExceeded | Error::Remote(_) => WireError::Unreachable(error.to_string()),
         };
         Self::Failed { hops: hops.min(HOPS_MAX), error, cause, throttled }
