@@ -67,7 +67,7 @@ def measure(case: str, server: Agent, seconds: float, polled: int) -> Samples:
     yield case, "% of a core", 100 * (server.cpu_s() - cpu_s) / (now() - began)
     yield case, "RSS, MiB", server.memory_mib()
     began = now()
-    # Consul and earlier releases lack the endpoint, and poll nobody.
+    # Consul lacks the endpoint, and polls nobody.
     if body := server.http.probe(PATH, 10):
         yield case, "the list of conditions, ms", 1000 * (now() - began)
         if json.loads(body)["Reporting"] < 0.9 * polled:
@@ -75,11 +75,11 @@ def measure(case: str, server: Agent, seconds: float, polled: int) -> Samples:
 
 
 @contextlib.contextmanager
-def pool(run: Run, nodes: int, version: str) -> Iterator[Agent]:
-    """A server with this many clients of a version of Quorate."""
+def pool(run: Run, nodes: int, tags: dict[str, str]) -> Iterator[Agent]:
+    """A server with this many clients, which have these further tags."""
     addresses = [f"127.100.{node // 250}.{node % 250 + 1}" for node in range(nodes)]
     with run.servers(1) as (server,):
-        members.announce(server, {name_of(it): it for it in addresses}, PORT, {"impl": f"quorate-{version}"})
+        members.announce(server, {name_of(it): it for it in addresses}, PORT, tags)
         wait_for("all members", lambda: len(server.http.get("/v1/catalog/nodes")) > nodes, 300, every_s=2)
         yield server
 
@@ -87,10 +87,10 @@ def pool(run: Run, nodes: int, version: str) -> Iterator[Agent]:
 def conditions(run: Run) -> Samples:
     """CPU and memory of a server with 10,000 members: without polls, all well, and all with a condition."""
     nodes, seconds = (200, 5) if run.options.quick else (10_000, ROUND_S)
-    with pool(run, nodes, "0.4.0") as server:
+    with pool(run, nodes, {}) as server:
         yield from measure(f"{nodes} members, not polled", server, seconds, 0)
     has_condition = threading.Event()
-    with answering(has_condition), pool(run, nodes, "0.5.0") as server:
+    with answering(has_condition), pool(run, nodes, {"impl": "quorate-0.7.0"}) as server:
         yield from measure(f"{nodes} members, all well", server, seconds, nodes)
         has_condition.set()
         yield from measure(f"{nodes} members, all with a condition", server, seconds, nodes)

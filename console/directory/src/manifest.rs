@@ -12,7 +12,7 @@ use crate::scope::{Pattern, Scope, folder_name, kind_named, typed_folder};
 use crate::{layout, tree};
 
 pub(crate) const MANIFEST: &str = "quorate.json";
-/// The newest format. A claim without patterns is written in format 1, which 0.5.0 reads too.
+/// The newest format. A claim without patterns is written in format 1.
 const FORMAT: u64 = 2;
 
 #[derive(Clone, Debug, Default)]

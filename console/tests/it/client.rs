@@ -419,25 +419,34 @@ fn elections_of_a_hashicorp_server_that_is_not_in_use_are_read() {
     });
 }
 
-#[tokio::test]
-async fn agent_that_is_added_later_is_observed_also_after_a_disconnection() {
-    let first = FakeAgent::new(hashicorp);
-    let second = FakeAgent::new(hashicorp);
-    let mut client = TestClient::new(&[&first.address]);
-    let agent = AgentId(1);
-    // Count the senders of messages, because each connector holds one until it ends.
-    let senders = client.messages.sender_strong_count();
-    for what in ["the added agent", "the agent that has returned"] {
-        let address = second.address.clone();
-        client.client.perform(Effect::Connect { agent, like: AGENT, address, with_token: false, proven_name: None });
-        let is_observed = |link: &ConnectionState| matches!(link, ConnectionState::Observed { .. });
-        assert_eq!(client.wait_for_link(what, is_observed).await, agent);
-        assert_eq!(client.client.perform(Effect::Disconnect(agent)), None);
-        let ended = async {
-            while client.messages.sender_strong_count() > senders {
-                tokio::task::yield_now().await;
-            }
-        };
-        tokio::time::timeout(std::time::Duration::from_secs(60), ended).await.expect("the connector ends");
-    }
+#[test]
+fn agent_that_is_added_later_is_observed_also_after_a_disconnection() {
+    simulate!();
+    Runtime::new().expect("a runtime").block_on(async {
+        let first = FakeAgent::new(hashicorp);
+        let second = FakeAgent::new(hashicorp);
+        let mut client = TestClient::new(&[&first.address]);
+        let agent = AgentId(1);
+        // Count the senders of messages, because each connector holds one until it ends.
+        let senders = client.messages.sender_strong_count();
+        for what in ["the added agent", "the agent that has returned"] {
+            let address = second.address.clone();
+            client.client.perform(Effect::Connect {
+                agent,
+                like: AGENT,
+                address,
+                with_token: false,
+                proven_name: None,
+            });
+            let is_observed = |link: &ConnectionState| matches!(link, ConnectionState::Observed { .. });
+            assert_eq!(client.wait_for_link(what, is_observed).await, agent);
+            assert_eq!(client.client.perform(Effect::Disconnect(agent)), None);
+            let ended = async {
+                while client.messages.sender_strong_count() > senders {
+                    tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+                }
+            };
+            tokio::time::timeout(std::time::Duration::from_secs(60), ended).await.expect("the connector ends");
+        }
+    });
 }

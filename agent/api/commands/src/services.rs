@@ -153,7 +153,7 @@ fn body_from_flags(call: &Call, name: &str) -> Result<Value, Output> {
         "Meta": meta,
         "TaggedAddresses": addresses,
     });
-    // `SocketPath` is sent only when given, because older agents refuse the field.
+    // `SocketPath` is sent only when given, because older Consul agents refuse the field.
     if let Some(path) = flags.given_text("socket") {
         body["SocketPath"] = path.into();
     }
@@ -184,7 +184,7 @@ fn body(service: &ServiceDefinition) -> Value {
     body
 }
 
-/// The request body for a check. Unset fields are left out, because older agents refuse unknown ones.
+/// The request body for a check. Unset fields are left out, because older Consul agents refuse unknown ones.
 fn check(check: &Check) -> Value {
     let mut body = json!({
         "CheckID": check.id,

@@ -1,7 +1,7 @@
 //! The settings of the gRPC ports.
 //!
-//! Earlier releases accepted these keys without an effect, and their configurations must still start. So a setting
-//! that cannot be obeyed closes its port with a warning.
+//! A setting that cannot be obeyed closes its port with a warning, since a server that does not start endangers the
+//! quorum.
 
 use std::net::IpAddr;
 use std::time::Duration;

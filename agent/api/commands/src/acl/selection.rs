@@ -210,7 +210,7 @@ impl Grants {
             "ServiceIdentities": self.service_identities,
             "NodeIdentities": self.node_identities,
         });
-        // `TemplatedPolicies` is sent only when needed, because older agents refuse the field.
+        // `TemplatedPolicies` is sent only when needed, because older Consul agents refuse the field.
         if !self.templated_policies.is_empty() {
             fields["TemplatedPolicies"] = json!(self.templated_policies);
         }

@@ -340,7 +340,7 @@ impl Store {
             || history.logs.iter().any(|log| log.expiry().is_some_and(|expiry| expiry <= log.aged_by(tick)))
     }
 
-    /// Whether all servers keep timelines. Until then, every server must apply the log as earlier versions do.
+    /// Whether the state has timelines. Until then, a replay must apply the log as earlier versions did.
     pub fn has_timelines(&self) -> bool {
         self.format() >= TIMELINE_FORMAT
     }

@@ -30,7 +30,7 @@ pub struct Head {
     pub(super) limits: Limits,
     /// The position in the Raft log after which this undo log has every change.
     pub(super) since: LogPosition,
-    /// The periods that the history can answer for. `None` until all servers read [`crate::command::TIMELINE_FORMAT`].
+    /// The periods that the history can answer for. `None` in a state before [`crate::command::TIMELINE_FORMAT`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) timeline: Option<Timeline>,
 }

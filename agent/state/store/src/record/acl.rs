@@ -128,7 +128,7 @@ impl AclTokenFields {
 }
 
 /// Returns the text of a UUID if it has upper-case letters, and otherwise an empty string. Tokens with a lower-case
-/// accessor then need no extra field, so that earlier versions can store them.
+/// accessor then need no extra field.
 pub fn upper_case_spelling(text: &str) -> String {
     let is_hyphenated = text.len() == uuid::fmt::Hyphenated::LENGTH;
     if is_hyphenated && text.bytes().any(|byte| byte.is_ascii_uppercase()) { text.to_owned() } else { String::new() }

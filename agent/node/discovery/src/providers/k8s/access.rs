@@ -52,7 +52,7 @@ async fn from_pod(context: &Context<'_>) -> Result<Access, Error> {
     let port: u16 = port.parse().map_err(|_| Error::K8sInvalidPort(port.to_owned()))?;
     let folder = Path::new(SERVICE_ACCOUNT);
     let token = file::read(folder.join("token")).await?;
-    let ca_certificates = Some(file::read(folder.join("ca.crt")).await?.into_bytes());
+    let ca_certificates = Some(read_pem(&folder.join("ca.crt")).await?);
     Ok(Access {
         server: format!("https://{}", addr::host_port(host, port)),
         tls: Tls { ca_certificates, ..Tls::default() },
@@ -85,9 +85,14 @@ async fn from_file(path: &Path) -> Result<Access, Error> {
 async fn load(content: Option<Content>, folder: &Path) -> Result<Option<Vec<u8>>, Error> {
     match content {
         Some(Content::Data(data)) => Ok(Some(data)),
-        Some(Content::File(path)) => file::read(folder.join(path)).await.map(|text| Some(text.into_bytes())),
+        Some(Content::File(path)) => read_pem(&folder.join(path)).await.map(Some),
         None => Ok(None),
     }
+}
+
+async fn read_pem(path: &Path) -> Result<Vec<u8>, Error> {
+    let bytes = file::read_bytes(path).await?;
+    Ok(shared_text::encoding::decode_lossy(&bytes).text.into_owned().into_bytes())
 }
 
 /// Runs the program that gets credentials for a cluster in a cloud, and returns the `status` that it prints.
