@@ -12,13 +12,8 @@ type Work = Callable[[], None]
 # Does the work, and returns the agents' totals meanwhile, by metric.
 type Meter = Callable[[Sequence[Agent], Work], dict[str, float]]
 
-# mimalloc is linked statically and stripped, so its entry points are found by their machine code, as GCC 12 emits it
-# for x86-64. `objdump -d libmimalloc.a` shows that of another version.
-ALLOCATOR_CODE = {
-    "mi_malloc_aligned": "4889f2 4889fe 64488b00 4889c7 e9",
-    "mi_zalloc_aligned": "4889f2 4885f6 7478 488d4eff 4885ce 756f",
-    "mi_realloc_aligned": "644c8b38 4883fa08 0f86d7000000 4889d5",
-}
+# The functions through which Rust calls any allocator.
+ALLOCATOR_SYMBOL = re.compile(r"^(\w+) [tT] __rustc::__rust_(?:alloc|alloc_zeroed|realloc)$", re.M)
 
 
 def scheduler(agents: Sequence[Agent], work: Work) -> dict[str, float]:
@@ -82,15 +77,9 @@ class Callgrind:
 
 
 def allocator_addresses(program: Path) -> list[int]:
-    """Returns an instruction of each entry point that runs once in a call, or nothing if one was not found."""
-    content = program.read_bytes()
-    sections = subprocess.check_output(["readelf", "--sections", "--wide", program], text=True)
-    address, offset = re.findall(r" \.text +PROGBITS +(\w+) (\w+)", sections)[0]
-    addresses = []
-    for name, digits in ALLOCATOR_CODE.items():
-        code = bytes.fromhex(digits)
-        if content.count(code) != 1:
-            print(f"allocations are not counted: update ALLOCATOR_CODE for {name} of {program}", file=sys.stderr)
-            return []
-        addresses.append(content.index(code) - int(offset, 16) + int(address, 16))
+    """Returns the first instruction of each entry point, or nothing for a stripped program."""
+    symbols = subprocess.check_output(["nm", "--demangle", program], text=True, stderr=subprocess.DEVNULL)
+    addresses = [int(address, 16) for address in ALLOCATOR_SYMBOL.findall(symbols)]
+    if not addresses:
+        print(f"allocations are not counted: build {program} with CARGO_PROFILE_RELEASE_STRIP=none", file=sys.stderr)
     return addresses
