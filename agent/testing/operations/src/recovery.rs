@@ -11,7 +11,7 @@ use std::{fmt, fs};
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::judge::{self, Failure, Kind};
+use crate::judge::{self, Exemption, Failure, Kind};
 use crate::perform::Run;
 use crate::programs::{KEY_PREFIX, Key, SERVICE, Seen};
 use crate::site::{Role, address, cluster_of, data_dir, keys_on_disk, remove_directory, request, resolve};
@@ -102,10 +102,12 @@ fn restore_node_id(run: &mut Run, host: &str, line: &str) {
     run.start(host);
 }
 
-/// Returns the servers that have the oldest writes, or all if none has data. If these are of several clusters, it
-/// prefers one without former servers, and then the one with the newest write.
+/// Returns the servers that have the oldest writes, or all if none has data. Writes that the operator gave up by
+/// replacing the servers do not count, although an image may bring them back. If these servers are of several clusters,
+/// it prefers one without former servers, and then the one with the newest write.
 fn servers_with_data(run: &Run, datacenter: &str) -> Vec<String> {
-    let oldest = |server: &String| keys_on_disk(&data_dir(server)).first().copied();
+    let is_wanted = |key: &Key| run.forfeits[datacenter].keys.get(key) != Some(&Exemption::ReplacedServers);
+    let oldest = |server: &String| keys_on_disk(&data_dir(server)).into_iter().find(is_wanted);
     let mut servers = run.site.servers(datacenter);
     let oldest_of_all = servers.iter().filter_map(oldest).min();
     servers.retain(|server| oldest(server) == oldest_of_all);
