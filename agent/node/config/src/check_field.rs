@@ -39,7 +39,7 @@ impl Slot {
             Self::Text(_) => (Kind::Text, TEXT),
             Self::Bool(_) => (Kind::Bool, GoType::Bool),
             Self::Int(_) => (Kind::Int, INT),
-            Self::Span(_) => (Kind::Duration, GoType::Duration),
+            Self::Span(_) => (Kind::Duration, GoType::DurationOrEmpty),
             Self::TextList(_) => (Kind::TextList, TEXT_LIST),
             Self::Header(_) => (Kind::Block, TEXT_LIST_MAP),
         }

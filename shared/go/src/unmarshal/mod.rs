@@ -34,6 +34,8 @@ pub enum GoType {
     /// A duration in Go's notation or in nanoseconds; decodes to nanoseconds. Other JSON types count as absent. A text
     /// is parsed only once the rest of the struct is known to be valid.
     Duration,
+    /// Like `Duration`, but an empty text counts as absent: the API returns that, and programs send it back.
+    DurationOrEmpty,
     /// Like `Duration`, but a text is parsed immediately, and other JSON types are errors.
     StrictDuration,
     /// Any JSON value.
@@ -165,14 +167,17 @@ impl Decoder {
                 let number = literal.parse().ok().filter(|number| (min..=max).contains(&number));
                 number.and_then(to_json_integer).or_else(|| self.mismatch(&format!("number {literal}"), name, path))
             }
-            (GoType::Float | GoType::Duration, Json::Number(literal)) => match parser::parse_float(&literal) {
-                Some(number) if matches!(of, GoType::Duration) => Some(to_nanos(number).into()),
-                Some(number) => Some(number.into()),
-                None => self.mismatch(&format!("number {literal}"), "float64", path),
-            },
+            (GoType::Float | GoType::Duration | GoType::DurationOrEmpty, Json::Number(literal)) => {
+                match parser::parse_float(&literal) {
+                    Some(number) if !matches!(of, GoType::Float) => Some(to_nanos(number).into()),
+                    Some(number) => Some(number.into()),
+                    None => self.mismatch(&format!("number {literal}"), "float64", path),
+                }
+            }
             // The text is kept for now; `Field::finish` parses it once the rest of the struct is known to be valid.
             (GoType::Duration, Json::Text(text)) => Some(text.into()),
-            (GoType::Duration, _) => None,
+            (GoType::DurationOrEmpty, Json::Text(text)) if !text.is_empty() => Some(text.into()),
+            (GoType::Duration | GoType::DurationOrEmpty, _) => None,
             (GoType::StrictDuration, json) => Some(parse_strict_duration(json)?.into()),
             (GoType::Any, json) => json.into_value().map_or_else(
                 |OutOfRange { literal }| self.mismatch(&format!("number {literal}"), "float64", path),
@@ -260,7 +265,9 @@ impl GoType {
             Self::Bool => "bool",
             Self::Bytes => "[]uint8",
             Self::Struct(target) => target.go_type,
-            Self::Duration | Self::StrictDuration | Self::Any | Self::Unsupported(_) => "interface {}",
+            Self::Duration | Self::DurationOrEmpty | Self::StrictDuration | Self::Any | Self::Unsupported(_) => {
+                "interface {}"
+            }
         }
     }
 }
@@ -296,7 +303,7 @@ impl Field {
             }
         }
         if is_valid
-            && matches!(self.of, GoType::Duration)
+            && matches!(self.of, GoType::Duration | GoType::DurationOrEmpty)
             && let Some(Value::String(text)) = decoded.get(self.name)
         {
             let nanos = parse_duration(text)?;

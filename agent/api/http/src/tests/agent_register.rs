@@ -162,6 +162,21 @@ async fn registering_a_service_again_keeps_the_state_of_its_checks() {
 }
 
 #[tokio::test]
+async fn the_durations_that_a_check_is_listed_with_can_be_registered_again() {
+    let server = TestServer::new().await;
+    let mut check = json(r#"{"Name":"a","TTL":"10m"}"#);
+    for _ in 0..2 {
+        assert_eq!(put(&server, "/v1/agent/check/register", &check.to_string()).await, (200, String::new()));
+        let listed = checks(&server).await;
+        for name in ["Interval", "Timeout"] {
+            assert_eq!(listed["a"][name], "");
+            check[name] = listed["a"][name].clone();
+        }
+    }
+    server.shut_down().await;
+}
+
+#[tokio::test]
 async fn maintenance_mode_is_a_critical_check_with_a_reason() {
     let server = TestServer::new().await;
     let switch = async |path: &str, status: u16, text: &str| {
