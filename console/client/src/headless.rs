@@ -254,7 +254,7 @@ impl Observer {
     fn is_complete(&self) -> bool {
         let printed = ObjectKind::on(self.model.place.screen).filter(|kind| kind.verb.is_some());
         let needed = printed.flat_map(|kind| {
-            let list = kind.can_be_requested(&self.model).then_some(Source::List(kind));
+            let list = kind.can_be_requested(&self.model).then_some(Source::List(kind.id));
             kind.sources.iter().copied().chain(list)
         });
         let always = [Source::Leader, Source::Members, Source::RaftConfiguration];

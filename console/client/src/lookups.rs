@@ -5,6 +5,7 @@ use console_ui::kind::detail::Field;
 use console_ui::lookup::Lookup;
 use console_ui::msg::Msg;
 use console_ui::subjects::keys::state::NAMES_MAX;
+use console_ui::kind::ObjectKind;
 use shared_client::{Client, Error, Settings};
 use shared_cluster::datacenter::Datacenter;
 use shared_cluster::inquiry::Answer;
@@ -44,7 +45,7 @@ async fn ask(settings: &Settings, lookup: &Lookup) -> Result<Vec<Field>, Error> 
     let get = |path: &str| client.get(path).query("stale", "").within(REQUEST_TIMEOUT);
     Ok(match lookup {
         Lookup::Object { kind, id } => {
-            let Some(detail) = kind.detail_request else { return Ok(Vec::new()) };
+            let Some(detail) = ObjectKind::of(*kind).detail_request else { return Ok(Vec::new()) };
             let path = (detail.path)(id);
             let mut request = get(&path);
             if let Some((name, value)) = (detail.query)(id) {

@@ -23,7 +23,7 @@ pub(crate) async fn follow(session: &AgentSession) -> ConnectionError {
 }
 
 async fn watch(session: &AgentSession, kind: &'static ObjectKind, request: ListRequest) -> ConnectionError {
-    let source = Source::List(kind);
+    let source = Source::List(kind.id);
     let query = if request.is_key_scan {
         BlockingQuery::of_key_scan(session, source)
     } else if request.more_paths.is_empty() {
@@ -31,7 +31,7 @@ async fn watch(session: &AgentSession, kind: &'static ObjectKind, request: ListR
     } else {
         BlockingQuery::new(session, source).with_short_wait()
     };
-    let select = |watch: &CatalogWatch| watch.lists.contains(&kind).then_some(());
+    let select = |watch: &CatalogWatch| watch.lists.contains(&kind.id).then_some(());
     let decode = move |answer: Answer| {
         async move {
             let mut response = if answer.status() == 404 {

@@ -235,7 +235,7 @@ impl Configuration {
         let mut columns = Vec::new();
         let with_tab = SCREENS.iter().flat_map(|row| ObjectKind::on(row.screen));
         let with_list = with_tab.filter(|kind| kind.list.is_some() && kind.original() == *kind);
-        let kinds: Vec<_> = with_list.map(|kind| (kind.name, kind)).collect();
+        let kinds: Vec<_> = with_list.map(|kind| (kind.name(), kind)).collect();
         for (name, names) in &file.columns {
             let kind = find(&kinds, name).map_err(|why| at(names.span(), why))?;
             lists::choose_columns(&mut Model::default(), kind, names.get_ref()).map_err(|column| {

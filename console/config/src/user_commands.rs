@@ -33,7 +33,7 @@ impl CommandEntry {
             return Err(Fault::EmptyCommand(name));
         }
         let with_rows = ObjectKind::all().filter(|kind| kind.list.is_some() && kind.original() == *kind);
-        let known: Vec<_> = with_rows.map(|kind| (kind.name, kind)).collect();
+        let known: Vec<_> = with_rows.map(|kind| (kind.name(), kind.id)).collect();
         let kinds = self.kinds.iter().map(|kind| find(&known, kind)).collect::<Result<Vec<_>, _>>()?;
         if let Some(key) = &self.key {
             check_key(key)?;

@@ -119,7 +119,7 @@ fn create_edit_and_delete_each_kind(mut operator: Operator, has_mesh: bool) {
             }
             operator.confirm(if writable.object == ObjectType::Token { "with accessor" } else { "is written" });
             operator.press("esc");
-            eventually(kind.name, || operator.listed(path).contains("\"created\""));
+            eventually(kind.name(), || operator.listed(path).contains("\"created\""));
 
             if let Some(edit) = edit {
                 operator.open(kind, "created");
@@ -144,7 +144,7 @@ fn create_edit_and_delete_each_kind(mut operator: Operator, has_mesh: bool) {
                 ObjectType::Instance => "deregistered",
                 _ => ": deleted",
             });
-            eventually(kind.name, || !operator.listed(path).contains("\"created"));
+            eventually(kind.name(), || !operator.listed(path).contains("\"created"));
         }
     }
 }

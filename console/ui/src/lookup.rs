@@ -5,12 +5,13 @@ use shared_cluster::inquiry::Question;
 
 use crate::kind::ObjectKind;
 use crate::kind::json::JsonRequest;
+use crate::msg::KindId;
 
 /// Data that only the open overlay or answer shows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Lookup {
     /// More fields of an object, by the request of its kind.
-    Object { kind: &'static ObjectKind, id: String },
+    Object { kind: KindId, id: String },
     /// The JSON of an object, which arrives as a single field.
     Json(JsonRequest),
     /// A question of the operator, such as `who-may`. The result is a [`Msg::Inquired`](crate::msg::Msg::Inquired).

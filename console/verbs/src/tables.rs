@@ -21,6 +21,7 @@ use console_ui::model::list::SelectionMode;
 use console_ui::msg::{Screen, Source};
 use console_ui::subjects::changes::kind::CHANGES;
 use console_ui::subjects::events::kind::{EVENT_ROWS, EVENTS};
+use console_ui::msg::KindId;
 use shared_text::format;
 use shared_text::row_filter::{RowFilter, TEXT_MAX};
 
@@ -96,7 +97,7 @@ pub fn report(
     set_filter(&mut model, kind, filter)?;
     arrange(&mut model, kind);
     let mut text = export::of_kind(&model, kind, format(is_json)).unwrap_or_default();
-    let refused = if model.cluster.is_forbidden(Source::List(kind)) { kind.request } else { None };
+    let refused = if model.cluster.is_forbidden(Source::List(kind.id)) { kind.request } else { None };
     match refused.map(|request| request.permission).or_else(|| (verb.missing_permission)(&model)) {
         None => {}
         Some(permission) => {
@@ -127,7 +128,7 @@ fn observe_events(target: &Target, recordings: &[PathBuf]) -> Result<Observer> {
         let cluster = &observer.model.cluster;
         let has_health = cluster.has_past_health || cluster.poll_errors.contains_key(&Source::Checks);
         let has_own_past = cluster.past_events != PastEvents::Awaited || !is_ours(&observer.model);
-        cluster.is_refused() || (has_health && has_own_past && observer.has_seen(Source::List(&CHANGES)))
+        cluster.is_refused() || (has_health && has_own_past && observer.has_seen(Source::List(KindId::Changes)))
     });
     let model = &mut observer.model;
     let recorded = recorded_model(model, recordings);

@@ -14,6 +14,7 @@ use console_ui::msg::{CatalogPurpose, CatalogWatch, Source};
 use console_ui::polled::Polled;
 use console_ui::subjects::changes::kind::CHANGES;
 use console_ui::subjects::changes::state::{Origin, Report};
+use console_ui::msg::KindId;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use shared_api::changes::RecentChanges;
@@ -47,7 +48,7 @@ pub(crate) fn follow(session: &AgentSession) -> BoxFuture<'_, ConnectionError> {
 }
 
 fn is_shown(watch: &CatalogWatch) -> bool {
-    watch.lists.contains(&&CHANGES)
+    watch.lists.contains(&KindId::Changes)
 }
 
 async fn until_shown(session: &AgentSession) {
@@ -67,7 +68,7 @@ async fn read_from_servers(session: &AgentSession) -> Result<(), ConnectionError
             Err(_) => drop(timeout(HIDDEN_PERIOD, until_shown(session)).await),
         }
     }
-    let mut timer = PollTimer::new(session, Source::List(&CHANGES), SERVER_PERIOD);
+    let mut timer = PollTimer::new(session, Source::List(KindId::Changes), SERVER_PERIOD);
     let mut after = 0;
     loop {
         until_shown(session).await;

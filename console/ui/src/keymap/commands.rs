@@ -281,7 +281,7 @@ fn ask(question: Question) -> Command {
 
 fn list(kind: &'static ObjectKind) -> Command {
     Command {
-        name: kind.name.to_owned(),
+        name: kind.name().to_owned(),
         run: Run::List(kind),
         takes: Argument::None,
         argument: None,

@@ -10,12 +10,13 @@ use crate::model::panes::Layout;
 use crate::model::place::Overlay;
 use crate::msg::Action;
 use crate::subjects::changes::kind::{self as changes, CHANGES};
+use crate::msg::KindId;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UserCommand {
     pub name: String,
     pub help: String,
-    pub kinds: Vec<&'static ObjectKind>,
+    pub kinds: Vec<KindId>,
     /// The key that runs the command. On the rows of the command's kinds, it replaces the console's own meaning of that
     /// key.
     pub key: Option<String>,
@@ -31,18 +32,18 @@ pub struct UserCommand {
 
 impl UserCommand {
     fn is_for_focus(&self, model: &Model) -> bool {
-        self.kinds.contains(&model.focused().original()) || self.selected_change(model).is_some()
+        self.kinds.contains(&model.focused().original().id) || self.selected_change(model).is_some()
     }
 
     /// The selected change, if the command is for changes. Their rows are in the list of events.
     pub(crate) fn selected_change<'a>(&self, model: &'a Model) -> Option<&'a Change> {
-        changes::selected(model).filter(|_| self.kinds.contains(&&CHANGES))
+        changes::selected(model).filter(|_| self.kinds.contains(&KindId::Changes))
     }
 
     /// Why the command cannot run now, as the rest of a sentence that begins with its name.
     pub(crate) fn refusal(&self, model: &Model) -> Option<String> {
         if !self.is_for_focus(model) {
-            let kinds: Vec<&str> = self.kinds.iter().map(|kind| kind.name).collect();
+            let kinds: Vec<&str> = self.kinds.iter().map(|kind| kind.name()).collect();
             Some(t!("works on {last}", last = kinds.join(", ")))
         } else if model.playhead.is_some() {
             Some(t!("does not work in the past: \\ returns to the present").to_owned())

@@ -13,9 +13,7 @@ pub mod resource;
 pub mod verb;
 pub mod writable;
 
-use std::cmp::Ordering;
 use std::fmt;
-use std::hash::{Hash, Hasher};
 
 use detail::{Detail, DetailRequest};
 use json::JsonRequest;
@@ -23,8 +21,6 @@ use lists::List;
 use object::{Location, Scope};
 use pane::PaneSpec;
 use resource::ListRequest;
-use serde::de::Error;
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use verb::ListVerb;
 use writable::Writable;
 
@@ -35,14 +31,14 @@ use crate::model::Model;
 use crate::model::export::Sheet;
 use crate::msg::{CatalogWatch, Effect, Screen, Source};
 use crate::subjects::KINDS;
+use crate::msg::KindId;
 
 /// The subcommand and the flags of a shell command.
 type ShellCommand = (&'static str, String);
 
 /// One kind of object, with the pane that shows it. All state is in the model; "the row" is the selected one.
 pub struct ObjectKind {
-    /// The name of the kind in `console.toml`, in messages and in exported files.
-    pub name: &'static str,
+    pub id: KindId,
     /// The description of the kind in the palette.
     pub(crate) words: fn() -> &'static str,
     pub screen: Screen,
@@ -106,9 +102,9 @@ pub(crate) enum Open {
 
 impl ObjectKind {
     /// A kind without rows or behaviour. Each definition starts from this and replaces the fields that it needs.
-    pub(crate) const fn new(name: &'static str, screen: Screen, words: fn() -> &'static str) -> Self {
+    pub(crate) const fn new(id: KindId, screen: Screen, words: fn() -> &'static str) -> Self {
         Self {
-            name,
+            id,
             words,
             screen,
             mirrors: None,
@@ -141,6 +137,14 @@ impl ObjectKind {
         KINDS.iter().copied()
     }
 
+    pub fn of(id: KindId) -> &'static Self {
+        Self::all().find(|kind| kind.id == id).expect("`KINDS` has a row for each ID")
+    }
+
+    pub fn name(&self) -> &'static str {
+        self.id.name()
+    }
+
     /// The kinds of a screen, in tab order. At least one.
     pub fn on(screen: Screen) -> impl Iterator<Item = &'static Self> {
         Self::all().filter(move |kind| kind.screen == screen)
@@ -158,52 +162,20 @@ impl ObjectKind {
 
     /// Whether the responses of this endpoint are the data of this kind.
     pub(crate) fn reads(&'static self, source: Source) -> bool {
-        source == Source::List(self) || self.sources.contains(&source)
+        source == Source::List(self.id) || self.sources.contains(&source)
     }
 }
 
 impl PartialEq for ObjectKind {
     fn eq(&self, other: &Self) -> bool {
-        self.name == other.name
+        self.id == other.id
     }
 }
 
 impl Eq for ObjectKind {}
 
-impl Ord for ObjectKind {
-    fn cmp(&self, other: &Self) -> Ordering {
-        self.name.cmp(other.name)
-    }
-}
-
-impl PartialOrd for ObjectKind {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl Hash for ObjectKind {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        self.name.hash(state);
-    }
-}
-
 impl fmt::Debug for ObjectKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name)
-    }
-}
-
-impl Serialize for ObjectKind {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(self.name)
-    }
-}
-
-impl<'de> Deserialize<'de> for &'static ObjectKind {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let name = String::deserialize(deserializer)?;
-        let kind = ObjectKind::all().find(|kind| kind.name == name);
-        kind.ok_or_else(|| Error::custom(format!("unknown kind of object {name:?}")))
+        self.id.fmt(f)
     }
 }

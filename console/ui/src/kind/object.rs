@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::ObjectKind;
 use crate::model::Model;
+use crate::msg::KindId;
 
 /// The key of a row, with its type erased.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,7 +24,7 @@ impl RowId {
 /// The target of a link, or a place to return to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ObjectRef {
-    pub kind: &'static ObjectKind,
+    pub kind: KindId,
     /// The folder, pool or service that lists the object; empty for most kinds.
     pub scope: String,
     /// The row of the object, or `None` to refer to the list itself.
@@ -55,13 +56,13 @@ impl ObjectKind {
     }
 
     pub(crate) fn whole_list(&'static self) -> ObjectRef {
-        ObjectRef { kind: self, scope: String::new(), id: None }
+        ObjectRef { kind: self.id, scope: String::new(), id: None }
     }
 
     /// The object on the selected row.
     pub fn selected(&'static self, model: &Model) -> ObjectRef {
         let id = self.list.and_then(|list| list.selected_id(model));
-        ObjectRef { kind: self, scope: (self.scope.name)(model).to_owned(), id }
+        ObjectRef { kind: self.id, scope: (self.scope.name)(model).to_owned(), id }
     }
 
     /// The node of the selected row.

@@ -23,6 +23,7 @@ use crate::model::Model;
 use crate::model::table_state::TableState;
 use crate::msg::Screen;
 use crate::view::resource_pane;
+use crate::msg::KindId;
 
 /// A row in the response of a list endpoint. The type must have no field for a secret.
 pub(crate) trait Resource: Debug + Serialize + DeserializeOwned + Send + Sync + 'static {
@@ -73,7 +74,7 @@ pub(crate) fn decode_list<T: DeserializeOwned>(body: &mut dyn Read) -> serde_jso
 impl ObjectKind {
     /// The definition that follows from a [`Resource`]. The kind is confidential unless its definition overrides that.
     pub(crate) const fn of_resource<R: Resource>(
-        name: &'static str,
+        id: KindId,
         screen: Screen,
         words: fn() -> &'static str,
     ) -> Self {
@@ -84,8 +85,8 @@ impl ObjectKind {
                 is_key_scan: R::IS_KEY_SCAN,
                 permission: R::PERMISSION,
                 needs_acls: R::NEEDS_ACLS,
-                decode: |body| R::decode(body).map(ListResponse::new),
-                from_rows: |rows| Vec::<R>::deserialize(rows).map(ListResponse::new),
+                decode: |body| R::decode(body).map(|rows| ListResponse::new(R::kind().id, rows)),
+                from_rows: |rows| Vec::<R>::deserialize(rows).map(|rows| ListResponse::new(R::kind().id, rows)),
             }),
             is_confidential: true,
             list: Some(&ResourceRows::<R>(PhantomData)),
@@ -96,7 +97,7 @@ impl ObjectKind {
             },
             lookup: |model| {
                 let id = selected::<R>(model)?.id().to_owned();
-                R::kind().detail_request.map(|_| Lookup::Object { kind: R::kind(), id })
+                R::kind().detail_request.map(|_| Lookup::Object { kind: R::kind().id, id })
             },
             json: |model| selected::<R>(model).map(R::json),
             row: |model| selected::<R>(model).map(R::copied),
@@ -107,7 +108,7 @@ impl ObjectKind {
                 keeps_selection: false,
                 ..PaneSpec::DEFAULT
             },
-            ..Self::new(name, screen, words)
+            ..Self::new(id, screen, words)
         }
     }
 }
@@ -127,16 +128,16 @@ pub struct ListRequest {
     pub(crate) needs_acls: bool,
     pub decode: fn(&mut dyn Read) -> serde_json::Result<ListResponse>,
     /// Reads the rows of a serialized message, which may have another form than the response.
-    from_rows: fn(&serde_json::Value) -> serde_json::Result<ListResponse>,
+    pub(crate) from_rows: fn(&serde_json::Value) -> serde_json::Result<ListResponse>,
 }
 
-/// A `Vec` of any [`Resource`].
+/// A `Vec` of the rows of any kind.
 trait AnyRows: Any + Debug + Send + Sync {
     fn count(&self) -> usize;
     fn to_json(&self) -> serde_json::Value;
 }
 
-impl<R: Resource> AnyRows for Vec<R> {
+impl<R: Debug + Serialize + Send + Sync + 'static> AnyRows for Vec<R> {
     fn count(&self) -> usize {
         self.len()
     }
@@ -149,13 +150,19 @@ impl<R: Resource> AnyRows for Vec<R> {
 /// All rows of one kind.
 #[derive(Clone, Debug)]
 pub struct ListResponse {
-    pub(crate) kind: &'static ObjectKind,
+    pub(crate) kind: KindId,
     rows: Arc<dyn AnyRows>,
 }
 
 impl ListResponse {
-    fn new<R: Resource>(rows: Vec<R>) -> Self {
-        Self { kind: R::kind(), rows: Arc::new(rows) }
+    pub(crate) fn new<R: Debug + Serialize + Send + Sync + 'static>(kind: KindId, rows: Vec<R>) -> Self {
+        Self { kind, rows: Arc::new(rows) }
+    }
+
+    /// The slice is empty if the rows are not of type `R`.
+    pub(crate) fn rows<R: Any>(&self) -> &[R] {
+        let rows: &dyn Any = &*self.rows;
+        rows.downcast_ref::<Vec<R>>().map_or(&[], Vec::as_slice)
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -164,7 +171,7 @@ impl ListResponse {
 
     /// Gives mutable access to the rows. The slice is empty if they are not of type `R`, or if a clone of the response
     /// shares them.
-    pub(crate) fn rows_mut<R: Resource>(&mut self) -> &mut [R] {
+    pub(crate) fn rows_mut<R: Any>(&mut self) -> &mut [R] {
         let Some(rows) = Arc::get_mut(&mut self.rows) else { return &mut [] };
         let rows: &mut dyn Any = rows;
         rows.downcast_mut::<Vec<R>>().map_or(&mut [], Vec::as_mut_slice)
@@ -185,26 +192,25 @@ impl Serialize for ListResponse {
 
 impl<'de> Deserialize<'de> for ListResponse {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let (kind, rows) = <(&ObjectKind, serde_json::Value)>::deserialize(deserializer)?;
-        let request = kind.request.ok_or_else(|| Error::custom(format!("{kind:?} has no request")))?;
+        let (kind, rows) = <(KindId, serde_json::Value)>::deserialize(deserializer)?;
+        let request = ObjectKind::of(kind).request.ok_or_else(|| Error::custom(format!("{kind:?} has no request")))?;
         (request.from_rows)(&rows).map_err(Error::custom)
     }
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
-struct ResourceList {
-    response: Option<ListResponse>,
-    table: TableState<String>,
+pub(crate) struct ResourceList {
+    pub(crate) response: Option<ListResponse>,
+    pub(crate) table: TableState<String>,
 }
 
-/// The lists of all kinds with a request.
+/// The lists of the kinds with a request. Those of other kinds stay empty.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Resources(BTreeMap<&'static ObjectKind, ResourceList>);
+pub struct Resources(pub(crate) BTreeMap<KindId, ResourceList>);
 
 impl Default for Resources {
     fn default() -> Self {
-        let kinds = ObjectKind::all().filter(|kind| kind.request.is_some());
-        Self(kinds.map(|kind| (kind, ResourceList::default())).collect())
+        Self(KindId::ALL.iter().map(|kind| (*kind, ResourceList::default())).collect())
     }
 }
 
@@ -216,24 +222,22 @@ impl Resources {
         self.0.values_mut().for_each(|list| list.table.invalidate());
     }
 
-    pub(crate) fn is_known(&self, kind: &ObjectKind) -> bool {
-        self.0[kind].response.is_some()
+    pub(crate) fn is_known(&self, kind: KindId) -> bool {
+        self.0[&kind].response.is_some()
     }
 
     pub(crate) fn rows<R: Resource>(&self) -> &[R] {
-        let Some(response) = &self.0[R::kind()].response else { return &[] };
-        let rows: &dyn Any = &*response.rows;
-        rows.downcast_ref::<Vec<R>>().map_or(&[], Vec::as_slice)
+        self.0[&R::kind().id].response.as_ref().map_or(&[], ListResponse::rows)
     }
 
     pub(crate) fn forget_confidential(&mut self) {
-        for (_, list) in self.0.iter_mut().filter(|(kind, _)| kind.is_confidential) {
+        for (_, list) in self.0.iter_mut().filter(|(kind, _)| ObjectKind::of(**kind).is_confidential) {
             *list = ResourceList::default();
         }
     }
 }
 
-struct ResourceRows<R>(PhantomData<R>);
+pub(crate) struct ResourceRows<R>(pub(crate) PhantomData<R>);
 
 impl<R: Resource> Rows for ResourceRows<R> {
     type Row = R;
@@ -243,11 +247,11 @@ impl<R: Resource> Rows for ResourceRows<R> {
     const SORT: Option<usize> = Some(0);
 
     fn table(model: &Model) -> &TableState<String> {
-        &model.cluster.resources.0[R::kind()].table
+        &model.cluster.resources.0[&R::kind().id].table
     }
 
     fn table_mut(model: &mut Model) -> &mut TableState<String> {
-        &mut model.cluster.resources.0.entry(R::kind()).or_default().table
+        &mut model.cluster.resources.0.entry(R::kind().id).or_default().table
     }
 
     fn count(model: &Model) -> usize {

@@ -46,7 +46,7 @@ impl Format {
 /// The name of an exported file, such as `members-2026-12-24T01-26-00Z.csv`. It changes each second, because no file is
 /// overwritten.
 pub fn file_name(model: &Model, format: Format) -> String {
-    let name = model.focused().original().name.replace('-', "");
+    let name = model.focused().original().name().replace('-', "");
     let time = model.now.to_string();
     let time = time.split('.').next().unwrap_or_default().replace(':', "-");
     format!("{name}-{time}Z.{}", format.extension())

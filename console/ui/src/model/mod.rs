@@ -43,6 +43,7 @@ use crate::kind::{ObjectKind, lists};
 use crate::msg::{Action, DemoFault, Screen, Seek};
 use crate::subjects::overview::focus::{self, Lead};
 use crate::subjects::overview::kind::{ATTENTION, RECENT_EVENTS};
+use crate::msg::KindId;
 
 /// Start options; constant while the console runs.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -205,7 +206,7 @@ impl Model {
         let chosen = self.place.focus.get(&self.place.screen).copied();
         let has_leading_problems =
             self.place.screen == Screen::Overview && self.cluster.attention.lead == Lead::Problems;
-        let chosen = chosen.or(has_leading_problems.then_some(&ATTENTION));
+        let chosen = chosen.or(has_leading_problems.then(|| ObjectKind::of(KindId::Attention)));
         // `KINDS` is a fixed table, with a row for each screen.
         chosen.or_else(|| ObjectKind::on(self.place.screen).next()).expect("every screen has a kind")
     }
@@ -244,7 +245,7 @@ impl Model {
             servers: self.cluster.servers.len(),
             impacts: if self.shows_impacts() { self.cluster.impacts.len() } else { 0 },
             are_servers_folded: focus::are_servers_folded(self),
-            are_events_focused: self.focused() == &RECENT_EVENTS,
+            are_events_focused: self.focused().id == KindId::RecentEvents,
             concerns: self.cluster.attention.rows.len(),
             services: self.cluster.services.unhealthy().count().div_ceil(panes::services_across(self)),
             timeline: self.cluster.raft.timeline.recent_count(self.now),

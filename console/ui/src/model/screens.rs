@@ -154,8 +154,8 @@ static LIST_SCREENS: LazyLock<Vec<ScreenRow>> = LazyLock::new(|| {
     let row = |kind: &ObjectKind| ScreenRow {
         screen: kind.screen,
         key: ':',
-        title: kind.name,
-        short_title: kind.name,
+        title: kind.name(),
+        short_title: kind.name(),
         keys: &[KeySet::Filter, KeySet::Sort],
         history: None,
     };

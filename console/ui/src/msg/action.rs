@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use shared_cluster::operation::OperationKind;
 
 use super::DemoAction;
+use super::KindId;
 use crate::kind::ObjectKind;
 use crate::text_field::Edit;
 
@@ -23,7 +24,7 @@ pub enum Action {
     Move(Motion),
     /// A click on a row: its kind, and its position in the list.
     SelectRow {
-        kind: &'static ObjectKind,
+        kind: KindId,
         at: usize,
     },
     /// Enter: opens the details of the selected row.
@@ -239,5 +240,5 @@ pub enum Screen {
     /// The contents of the backup file that `--snapshot` has opened.
     Backup,
     /// The full-screen list of a kind of object that has no tab of its own.
-    List(&'static ObjectKind),
+    List(KindId),
 }

@@ -8,6 +8,7 @@
 mod action;
 mod demo;
 mod effect;
+mod kind_id;
 mod source;
 mod watch;
 
@@ -19,6 +20,7 @@ use shared_time::WallTime;
 pub use self::action::{Action, CopyFormat, DialogKey, Motion, PaletteKey, PlaySpeed, Screen, TimeStep, Zoom};
 pub use self::demo::{DemoAction, DemoFault, FaultKind};
 pub use self::effect::{Effect, ListedServer, RaftPort, Seek, SeekTo};
+pub use self::kind_id::KindId;
 pub use self::source::{PollError, Source};
 pub use self::watch::{CatalogPurpose, CatalogWatch, KeyWatch, ServerKind};
 use crate::actions::forecast::{Change, Forecast};

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 #[cfg(doc)]
 use super::Msg;
+use super::KindId;
 use crate::kind::ObjectKind;
 use crate::polled::Polled;
 use crate::subjects::changes::kind::CHANGES;
@@ -33,7 +34,7 @@ pub enum Source {
     Registrations,
     Conditions,
     /// The endpoint that lists the objects of one kind.
-    List(&'static ObjectKind),
+    List(KindId),
 }
 
 impl Source {
@@ -50,7 +51,7 @@ impl Source {
             Self::Services | Self::Instances => "service:read",
             Self::Keys | Self::KeyValue => "key:read",
             Self::Session => "session:read",
-            Self::List(kind) => kind.request.map_or("node:read", |request| request.permission),
+            Self::List(kind) => ObjectKind::of(kind).request.map_or("node:read", |request| request.permission),
         }
     }
 
@@ -74,7 +75,7 @@ impl Source {
             Polled::Unregistered(_) => Self::Registrations,
             Polled::Conditions(_) => Self::Conditions,
             Polled::Instances { .. } | Polled::InstanceRows { .. } | Polled::InstanceKeys { .. } => Self::Instances,
-            Polled::Changes(_) => Self::List(&CHANGES),
+            Polled::Changes(_) => Self::List(KindId::Changes),
             Polled::Stats(_) => Self::Stats,
             Polled::MonitorLine(_) => Self::Monitor,
             Polled::AutopilotConfiguration(_) => Self::AutopilotConfiguration,

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::kind::ObjectKind;
 use crate::node_agent::NodeAgent;
 use crate::subjects::events::node_log::LogWatch;
+use super::KindId;
 
 /// Catalog data that the current screen needs beyond the regular polling.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,7 +21,7 @@ pub struct CatalogWatch {
     pub log: Option<Box<LogWatch>>,
     /// The kinds of objects whose lists the client keeps current.
     #[serde(default)]
-    pub lists: Vec<&'static ObjectKind>,
+    pub lists: Vec<KindId>,
     /// Set to watch for clients that have not registered in the catalog. The value is the program that the servers run.
     #[serde(default)]
     pub registrations_at: Option<ServerKind>,

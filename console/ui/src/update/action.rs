@@ -46,7 +46,7 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
         Action::NextPane => move_focus(model, 1),
         Action::PreviousPane => move_focus(model, -1),
         Action::Move(motion) => go(model, motion),
-        Action::SelectRow { kind, at } => select_row(model, kind, at),
+        Action::SelectRow { kind, at } => select_row(model, ObjectKind::of(kind), at),
         Action::Open if model.place.overlay == Overlay::Columns => return change_list(model, action),
         Action::Save if model.place.overlay == Overlay::Export => return save_list(model),
         Action::Open => return navigation::open(model),

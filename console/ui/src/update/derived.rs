@@ -103,7 +103,7 @@ fn refresh_panes(model: &mut Model) {
 fn selection_mode(model: &Model, kind: &'static ObjectKind) -> SelectionMode {
     let is_pinned = model.place.pinned_node.is_some() && kind.lists_nodes;
     let shows_detail = model.focused() == kind && matches!(model.place.overlay, Overlay::Detail | Overlay::Json);
-    let is_awaited = model.place.arrival.as_ref().is_some_and(|it| it.target.kind == kind && it.target.id.is_some());
+    let is_awaited = model.place.arrival.as_ref().is_some_and(|it| it.target.kind == kind.id && it.target.id.is_some());
     if is_pinned || shows_detail || is_awaited { SelectionMode::Held } else { (kind.pane.selection_mode)(model) }
 }
 

@@ -42,7 +42,7 @@ pub(crate) fn focus_first(model: &mut Model) -> bool {
 
 /// Opens an object's screen and selects the object. Unlike a link, this leaves no trail for `esc` to return by.
 pub(crate) fn jump(model: &mut Model, target: &ObjectRef) -> Vec<Effect> {
-    show_screen(model, target.kind.screen);
+    show_screen(model, ObjectKind::of(target.kind).screen);
     reveal(model, target, false)
 }
 
@@ -58,14 +58,15 @@ pub fn follow(model: &mut Model, target: &ObjectRef) -> Vec<Effect> {
 
 /// Remembers the selected object before another list is opened.
 pub(crate) fn push(model: &mut Model, target: &ObjectRef) {
-    let from = model.focused().selected(model);
+    let kind = model.focused();
+    let from = kind.selected(model);
     if model.place.trail.len() >= TRAIL_MAX {
         model.place.trail.remove(0);
         warn(model, t!("the navigation history is full: its oldest step is dropped"));
     }
     let is_from_details = model.place.overlay == Overlay::Detail;
-    let title = if is_from_details { (from.kind.detail)(model).map(|detail| detail.title) } else { None };
-    let label = title.filter(|title| !title.is_empty()).unwrap_or_else(|| (from.kind.words)().to_owned());
+    let title = if is_from_details { (kind.detail)(model).map(|detail| detail.title) } else { None };
+    let label = title.filter(|title| !title.is_empty()).unwrap_or_else(|| (kind.words)().to_owned());
     model.place.trail.push(Hop { from, to: target.clone(), label, is_from_details });
     model.place.overlay = Overlay::None;
 }
@@ -75,7 +76,7 @@ pub(crate) fn push(model: &mut Model, target: &ObjectRef) {
 pub(crate) fn back(model: &mut Model) -> bool {
     let kind = model.focused();
     let is_at_target =
-        model.place.trail.last().is_some_and(|hop| hop.to.kind == kind && hop.to.scope == (kind.scope.name)(model));
+        model.place.trail.last().is_some_and(|hop| hop.to.kind == kind.id && hop.to.scope == (kind.scope.name)(model));
     if !is_at_target && (kind.up)(model) {
         return true;
     }
@@ -96,9 +97,10 @@ pub(crate) fn shows_linked_details(model: &Model) -> bool {
 pub(super) fn arrive(model: &mut Model) {
     let Some(Arrival { target, opens_details }) = model.place.arrival.clone() else { return };
     let missing = t!("that object is not listed: it is gone, or the token may not read it");
-    let is_selected = target.id.is_none() || target.kind.selected(model) == target;
+    let kind = ObjectKind::of(target.kind);
+    let is_selected = target.id.is_none() || kind.selected(model) == target;
     if !is_selected {
-        if target.kind.list.is_some_and(|list| list.total(model) > 0) {
+        if kind.list.is_some_and(|list| list.total(model) > 0) {
             warn(model, missing);
         }
         return;
@@ -144,15 +146,16 @@ pub(crate) fn open_detail(model: &mut Model) -> Vec<Effect> {
 
 /// Selects an object, and clears a filter that hides it.
 fn reveal(model: &mut Model, target: &ObjectRef, opens_details: bool) -> Vec<Effect> {
+    let kind = ObjectKind::of(target.kind);
     model.place.pinned_node = None;
     // Discard rows that are left over from an earlier visit: they may lack the target, and another row would be
     // selected in its place.
-    if !(target.kind.scope.is_watched)(model) {
-        (target.kind.scope.open)(model, &target.scope);
+    if !(kind.scope.is_watched)(model) {
+        (kind.scope.open)(model, &target.scope);
     }
     select(model, target, opens_details);
     let mut effects = refresh_derived(model);
-    let is_missing = target.id.is_some() && target.kind.selected(model) != *target;
+    let is_missing = target.id.is_some() && kind.selected(model) != *target;
     if let Some(filter) = model.filter_mut().filter(|filter| is_missing && filter.is_active()) {
         filter.wipe();
         select(model, target, opens_details);
@@ -163,6 +166,7 @@ fn reveal(model: &mut Model, target: &ObjectRef, opens_details: bool) -> Vec<Eff
 
 fn select(model: &mut Model, target: &ObjectRef, opens_details: bool) {
     let ObjectRef { kind, scope, id } = target;
+    let kind = ObjectKind::of(*kind);
     model.place.arrival = Some(Arrival { target: target.clone(), opens_details });
     focus(model, kind);
     if (kind.scope.name)(model) != scope {

@@ -181,7 +181,7 @@ fn with_argument(model: &mut Model, action: Action, argument: &str) -> Vec<Effec
                 }
                 _ => MEMBERS.object(argument),
             };
-            target.kind.list.inspect(|list| list.clear_marks(shown));
+            ObjectKind::of(target.kind).list.inspect(|list| list.clear_marks(shown));
             let mut effects = navigation::jump(shown, &target);
             effects.extend(update(model, Msg::Action(action)));
             effects

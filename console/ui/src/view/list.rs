@@ -65,7 +65,7 @@ pub(crate) fn draw(scene: Scene<'_>, kind: &'static ObjectKind, area: Rect, buf:
     let body = Rect { y: area.y + u16::from(has_header), height: u16::try_from(rows).unwrap_or(0), ..area };
     let mut line = 0;
     let lines = |at: usize| growing.map(|(column, width)| columns[*column].wrapped(at - visible.start, *width));
-    let select = |at: usize| Action::SelectRow { kind, at };
+    let select = |at: usize| Action::SelectRow { kind: kind.id, at };
     let start = if growing.is_some() {
         first_row(&visible, selected, rows, |at| lines(at).map_or(1, |it| it.len()))
     } else {

@@ -38,7 +38,7 @@ pub(crate) fn draw(
     } else if model.cluster.has_data() && !kind.can_be_requested(model) {
         t!("ACLs are off").to_owned()
     } else {
-        placeholder::reason(scene, Source::List(kind), model.cluster.resources.is_known(kind), false, t!("none"))
+        placeholder::reason(scene, Source::List(kind.id), model.cluster.resources.is_known(kind.id), false, t!("none"))
     };
     placeholder::draw(scene, inner, &text, buf);
 }

@@ -24,7 +24,7 @@ fn intentions_and_config_entries_of_later_versions_are_listed() {
         scenario.press("enter");
         scenario.polled(600_000, fixture::listed(kind, &rows));
         shows(&mut scenario, &texts);
-        assert_eq!(scenario.model.cluster.catalog_watch.lists, [kind]);
+        assert_eq!(scenario.model.cluster.catalog_watch.lists, [kind.id]);
     }
 }
 

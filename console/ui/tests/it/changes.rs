@@ -12,6 +12,7 @@ use console_ui::subjects::changes::state::{Origin, Report, Subject};
 use console_ui::subjects::events::kind::EVENTS;
 use console_ui::subjects::events::node_log::{LogReport, LogWatch};
 use console_ui::update::{navigation, update};
+use console_ui::msg::KindId;
 use shared_api::changes::{Action, Change, HealthChange, HealthChanges, Kind, Object, RecentChanges};
 use shared_api::kv_history::Author;
 use shared_events::Level;
@@ -85,7 +86,7 @@ fn a_change_links_to_its_object_unless_that_is_deleted() {
 fn a_users_command_for_changes_gets_the_columns_of_a_change() {
     let mut scenario = with_changes();
     let command = |kind| UserCommand { kinds: vec![kind], key: Some("x".into()), ..UserCommand::default() };
-    scenario.model.setup.preferences.commands = vec![command(&EVENTS), command(&CHANGES)];
+    scenario.model.setup.preferences.commands = vec![command(KindId::Events), command(KindId::Changes)];
     scenario.screen(80, 24);
     let effects = scenario.press("x");
     let [Effect::RunCommand(invocation)] = &effects[..] else { panic!("{effects:?}") };

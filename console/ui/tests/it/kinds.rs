@@ -15,11 +15,21 @@ use console_ui::subjects::access::policies::POLICIES;
 use console_ui::subjects::access::sessions::SESSIONS;
 use console_ui::subjects::access::tokens::TOKENS;
 use console_ui::update::navigation;
+use console_ui::msg::KindId;
 use serde_json::json;
 
 #[test]
+fn every_id_has_one_kind_and_is_serialized_as_its_name() {
+    assert_eq!(ObjectKind::all().map(|kind| kind.id).collect::<Vec<_>>(), KindId::ALL);
+    for id in KindId::ALL {
+        assert_eq!(json!(id), json!(id.name()));
+        assert_eq!(serde_json::from_value::<KindId>(json!(id.name())).ok(), Some(*id));
+    }
+}
+
+#[test]
 fn names_are_unique_and_every_screen_has_a_kind() {
-    let names: BTreeSet<&str> = ObjectKind::all().map(|kind| kind.name).collect();
+    let names: BTreeSet<&str> = ObjectKind::all().map(|kind| kind.name()).collect();
     assert_eq!(names.len(), ObjectKind::all().count());
     for row in SCREENS.iter().chain(INNER_SCREENS) {
         assert!(ObjectKind::on(row.screen).next().is_some(), "{}", row.title);

@@ -9,6 +9,7 @@ use console_ui::subjects::access::policies::POLICIES;
 use console_ui::subjects::access::tokens::TOKENS;
 use console_ui::subjects::checks::kind::CHECKS;
 use console_ui::subjects::members::kind::MEMBERS;
+use console_ui::msg::KindId;
 use serde_json::json;
 use shared_api::health::HealthCheck;
 use shared_api::kv::KvPair;
@@ -62,7 +63,7 @@ fn the_failing_instances_of_a_node_come_first_and_each_link_can_be_reached() {
     let services: serde_json::Map<_, _> = ids.map(|id| (id.clone(), json!({"Service": id, "Port": 1}))).collect();
     let decode = MEMBERS.detail_request.expect("a request").decode;
     let details = decode("db-1", json!({"Services": services}).to_string().as_bytes()).expect("fields");
-    scenario.send(Msg::LookedUp { lookup: Lookup::Object { kind: &MEMBERS, id: "db-1".into() }, details });
+    scenario.send(Msg::LookedUp { lookup: Lookup::Object { kind: KindId::Members, id: "db-1".into() }, details });
     shows(&mut scenario, &["✖ redis  redis  :1"]);
     let mut reached = std::collections::BTreeSet::new();
     for _ in 0..150 {
@@ -183,7 +184,7 @@ fn an_output_that_the_catalog_lacks_is_read_only_from_the_agent_of_its_check() {
         scenario.screen(120, 36);
         let decode = CHECKS.detail_request.expect("a request").decode;
         let details = decode("disk", br#"{"disk": {"Output": "97 % full"}}"#).expect("fields");
-        scenario.send(Msg::LookedUp { lookup: Lookup::Object { kind: &CHECKS, id: "disk".into() }, details });
+        scenario.send(Msg::LookedUp { lookup: Lookup::Object { kind: KindId::Checks, id: "disk".into() }, details });
         assert_eq!(scenario.screen(120, 36).contains("97 % full"), is_shown, "{node}");
     }
 }

@@ -9,6 +9,7 @@ use console_ui::subjects::catalog::intentions::INTENTIONS;
 use console_ui::subjects::doctor::state::Diagnosis;
 use console_ui::subjects::metrics::state::Sample;
 use console_ui::update::update;
+use console_ui::msg::KindId;
 use serde_json::json;
 use shared_cluster::election::OutageDuration;
 use shared_cluster::wording::member_text;
@@ -44,7 +45,7 @@ fn sessions_have_a_column_of_locks_once_they_hold_keys() {
     let mut scenario = working_day();
     scenario.press("0");
     assert_hides(&mut scenario, &["LOCKS"]);
-    assert!(scenario.model.cluster.catalog_watch.lists.contains(&&LOCKS));
+    assert!(scenario.model.cluster.catalog_watch.lists.contains(&KindId::Locks));
     let held = |key| json!({"Key": key, "Session": fixture::IDS[0], "Value": "c2VjcmV0"});
     let locks = fixture::listed(&LOCKS, &json!([held("jobs/a"), {"Key": "free"}, held("jobs/b")]));
     assert!(locks.is_confidential());
@@ -55,7 +56,7 @@ fn sessions_have_a_column_of_locks_once_they_hold_keys() {
     assert_shows(&mut scenario, &["LOCKS", "jobs/a jobs/b"]);
     scenario.polled(182_000, fixture::listed(&SESSIONS, &json!([])));
     assert_hides(&mut scenario, &["jobs/a"]);
-    assert!(!scenario.model.cluster.catalog_watch.lists.contains(&&LOCKS), "all keys are read without a session");
+    assert!(!scenario.model.cluster.catalog_watch.lists.contains(&KindId::Locks), "all keys are read without a session");
 }
 
 #[test]

@@ -80,7 +80,7 @@ fn check_kind(model: &Model, kind: &ObjectKind) -> Result<Writable, Refusal> {
     match writable.object {
         _ if kind.lacks_mesh(model) => Err(Refusal::NoMesh),
         ObjectType::Node | ObjectType::Instance if agent.is_remote() => Err(Refusal::OtherDatacenter),
-        _ if needs_acls && !model.cluster.resources.is_known(kind) => Err(Refusal::AclsUnknown),
+        _ if needs_acls && !model.cluster.resources.is_known(kind.id) => Err(Refusal::AclsUnknown),
         _ => Ok(writable),
     }
 }

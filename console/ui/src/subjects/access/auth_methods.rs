@@ -12,6 +12,7 @@ use crate::kind::detail::{Detail, DetailRequest, Field};
 use crate::kind::json::JsonRequest;
 use crate::kind::resource::Resource;
 use crate::kind::writable::Writable;
+use crate::msg::KindId;
 
 pub static AUTH_METHODS: ObjectKind = ObjectKind {
     detail_request: Some(DetailRequest {
@@ -22,7 +23,7 @@ pub static AUTH_METHODS: ObjectKind = ObjectKind {
     }),
     command: |_| Some(("acl auth-method list", String::new())),
     writable: Some(Writable::of::<AuthMethod>(ObjectType::AuthMethod)),
-    ..super::definition::<AuthMethod>("auth-methods", || t!("auth methods"))
+    ..super::definition::<AuthMethod>(KindId::AuthMethods, || t!("auth methods"))
 };
 
 impl Resource for AuthMethod {

@@ -12,12 +12,13 @@ use crate::kind::resource::Resource;
 use crate::kind::verb::ListVerb;
 use crate::kind::writable::Writable;
 use crate::msg::Screen;
+use crate::msg::KindId;
 
 pub static BINDING_RULES: ObjectKind = ObjectKind {
     command: |_| Some(("acl binding-rule list", String::new())),
     writable: Some(Writable::of::<BindingRule>(ObjectType::BindingRule)),
     verb: Some(ListVerb::new("binding-rules", "list the binding rules of all auth methods")),
-    ..ObjectKind::of_resource::<BindingRule>("binding-rules", Screen::List(&BINDING_RULES), || t!("binding rules"))
+    ..ObjectKind::of_resource::<BindingRule>(KindId::BindingRules, Screen::List(KindId::BindingRules), || t!("binding rules"))
 };
 
 impl Resource for BindingRule {

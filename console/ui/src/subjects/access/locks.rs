@@ -18,8 +18,9 @@ use crate::kind::resource::{self, Resource};
 use crate::model::Model;
 use crate::msg::Screen;
 use crate::subjects::keys::kind::key_ref;
+use crate::msg::KindId;
 
-pub static LOCKS: ObjectKind = ObjectKind::of_resource::<Lock>("locks", Screen::List(&LOCKS), || t!("locked keys"));
+pub static LOCKS: ObjectKind = ObjectKind::of_resource::<Lock>(KindId::Locks, Screen::List(KindId::Locks), || t!("locked keys"));
 
 /// A key without its value.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -37,7 +38,7 @@ pub(super) fn keys_of<'a>(model: &'a Model, session: &str) -> Option<&'a [String
     let resources = &model.cluster.resources;
     let locks = resources.rows::<Lock>();
     let found = locks.binary_search_by(|lock| lock.session.as_str().cmp(session));
-    resources.is_known(&LOCKS).then(|| found.map_or(&[][..], |at| &locks[at].session_keys))
+    resources.is_known(KindId::Locks).then(|| found.map_or(&[][..], |at| &locks[at].session_keys))
 }
 
 impl Resource for Lock {

@@ -14,10 +14,11 @@ pub(crate) mod view;
 use crate::kind::ObjectKind;
 use crate::kind::resource::Resource;
 use crate::msg::Screen;
+use crate::msg::KindId;
 
 /// The definition of a list on the Access screen.
-const fn definition<R: Resource>(name: &'static str, words: fn() -> &'static str) -> ObjectKind {
-    let mut kind = ObjectKind::of_resource::<R>(name, Screen::Access, words);
+const fn definition<R: Resource>(id: KindId, words: fn() -> &'static str) -> ObjectKind {
+    let mut kind = ObjectKind::of_resource::<R>(id, Screen::Access, words);
     kind.pane.height = |model| view::height(model, R::kind());
     kind
 }

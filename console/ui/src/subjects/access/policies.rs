@@ -12,6 +12,7 @@ use crate::kind::json::JsonRequest;
 use crate::kind::resource::Resource;
 use crate::kind::verb::ListVerb;
 use crate::kind::writable::Writable;
+use crate::msg::KindId;
 
 pub static POLICIES: ObjectKind = ObjectKind {
     detail_request: Some(DetailRequest {
@@ -24,7 +25,7 @@ pub static POLICIES: ObjectKind = ObjectKind {
     command: |_| Some(("acl policy list", String::new())),
     writable: Some(Writable::of::<PolicyStub>(ObjectType::Policy)),
     verb: Some(ListVerb::new("policies", "list the policies")),
-    ..super::definition::<PolicyStub>("policies", || t!("policies"))
+    ..super::definition::<PolicyStub>(KindId::Policies, || t!("policies"))
 };
 
 impl Resource for PolicyStub {

@@ -11,12 +11,13 @@ use crate::kind::detail::{Detail, Field};
 use crate::kind::resource::Resource;
 use crate::kind::verb::ListVerb;
 use crate::kind::writable::Writable;
+use crate::msg::KindId;
 
 pub static ROLES: ObjectKind = ObjectKind {
     command: |_| Some(("acl role list", String::new())),
     writable: Some(Writable::of::<RoleRow>(ObjectType::Role)),
     verb: Some(ListVerb::new("roles", "list the roles")),
-    ..super::definition::<RoleRow>("roles", || t!("roles"))
+    ..super::definition::<RoleRow>(KindId::Roles, || t!("roles"))
 };
 
 #[derive(Debug, Default, Serialize, Deserialize)]

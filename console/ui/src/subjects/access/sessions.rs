@@ -20,15 +20,16 @@ use crate::model::rollout::is_plain;
 use crate::subjects::checks::kind::CHECKS;
 use crate::subjects::keys::kind::key_ref;
 use crate::subjects::members::kind::node_ref;
+use crate::msg::KindId;
 
-const LISTED: ObjectKind = super::definition::<Session>("sessions", || t!("sessions and locks"));
+const LISTED: ObjectKind = super::definition::<Session>(KindId::Sessions, || t!("sessions and locks"));
 
 pub static SESSIONS: ObjectKind = ObjectKind {
     // Finding the locks costs a read of all keys, so only a pane in focus that has sessions asks for them.
     watch: |model, watch| {
         let is_shown = !model.setup.is_headless && model.focused() == &SESSIONS;
         if is_shown && !model.cluster.resources.rows::<Session>().is_empty() {
-            watch.lists.push(&LOCKS);
+            watch.lists.push(KindId::Locks);
         }
     },
     // The details read the keys anew, because the list of locks may be some seconds old.

@@ -18,13 +18,14 @@ use crate::kind::resource::{ListResponse, Resource};
 use crate::kind::verb::ListVerb;
 use crate::kind::writable::{Named, Writable, short_id};
 use crate::model::Model;
+use crate::msg::KindId;
 
 pub static TOKENS: ObjectKind = ObjectKind {
     actions: &[KeySet::Tokens],
     command: |_| Some(("acl token list", String::new())),
     writable: Some(Writable::of::<TokenRow>(ObjectType::Token)),
     verb: Some(ListVerb::new("tokens", "list the tokens, without their secrets")),
-    ..super::definition::<TokenRow>("tokens", || t!("tokens"))
+    ..super::definition::<TokenRow>(KindId::Tokens, || t!("tokens"))
 };
 
 impl Resource for TokenRow {

@@ -21,6 +21,7 @@ use crate::subjects::access::tokens::TOKENS;
 use crate::subjects::instances::kind::instance_ref;
 use crate::subjects::keys::kind::key_ref;
 use crate::subjects::members::kind::node_ref;
+use crate::msg::KindId;
 
 pub static ANSWER: ObjectKind = ObjectKind {
     is_confidential: true,
@@ -42,7 +43,7 @@ pub static ANSWER: ObjectKind = ObjectKind {
         overhead: |model, _| 3 + view::summary(model).len() as u16,
         ..PaneSpec::DEFAULT
     },
-    ..ObjectKind::new("answer", Screen::List(&ANSWER), || t!("answer"))
+    ..ObjectKind::new(KindId::Answer, Screen::List(KindId::Answer), || t!("answer"))
 };
 
 pub(crate) fn question_ref(question: Question, argument: &str) -> ObjectRef {

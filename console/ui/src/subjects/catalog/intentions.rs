@@ -15,6 +15,7 @@ use crate::kind::verb::ListVerb;
 use crate::kind::writable::Writable;
 use crate::msg::Screen;
 use crate::subjects::services::kind::SERVICES;
+use crate::msg::KindId;
 
 const IDENTITY: [&str; 7] = [
     "SourceName",
@@ -29,7 +30,7 @@ const IDENTITY: [&str; 7] = [
 pub static INTENTIONS: ObjectKind = ObjectKind {
     verb: Some(ListVerb::new("intentions", "list the intentions of a Consul cluster")),
     writable: Some(Writable::of::<Intention>(ObjectType::Intention)),
-    ..ObjectKind::of_resource::<Intention>("intentions", Screen::List(&INTENTIONS), || t!("intentions"))
+    ..ObjectKind::of_resource::<Intention>(KindId::Intentions, Screen::List(KindId::Intentions), || t!("intentions"))
 };
 
 #[derive(Debug, Default, Serialize, Deserialize)]

@@ -20,6 +20,7 @@ use crate::model::Model;
 use crate::msg::Screen;
 use crate::subjects::instances::kind::metadata;
 use crate::subjects::members::detail::CATALOG_NODE;
+use crate::msg::KindId;
 
 pub static CATALOG_NODES: ObjectKind = ObjectKind {
     detail_request: Some(CATALOG_NODE),
@@ -29,7 +30,7 @@ pub static CATALOG_NODES: ObjectKind = ObjectKind {
     command: |_| Some(("catalog nodes", " -detailed".to_owned())),
     writable: Some(Writable::of::<Node>(ObjectType::Node)),
     verb: Some(ListVerb::new("catalog-nodes", "list the nodes of the catalog, also those without an agent")),
-    ..ObjectKind::of_resource::<Node>("catalog-nodes", Screen::List(&CATALOG_NODES), || {
+    ..ObjectKind::of_resource::<Node>(KindId::CatalogNodes, Screen::List(KindId::CatalogNodes), || {
         t!("catalog nodes, with or without an agent")
     })
 };

@@ -12,11 +12,12 @@ use crate::kind::verb::ListVerb;
 use crate::kind::writable::Writable;
 use crate::msg::Screen;
 use crate::subjects::services::kind::SERVICES;
+use crate::msg::KindId;
 
 pub static QUERIES: ObjectKind = ObjectKind {
     verb: Some(ListVerb::new("queries", "list the prepared queries")),
     writable: Some(Writable::of::<QueryRow>(ObjectType::Query)),
-    ..ObjectKind::of_resource::<QueryRow>("queries", Screen::List(&QUERIES), || t!("prepared queries"))
+    ..ObjectKind::of_resource::<QueryRow>(KindId::Queries, Screen::List(KindId::Queries), || t!("prepared queries"))
 };
 
 #[derive(Debug, Default, Serialize, Deserialize)]

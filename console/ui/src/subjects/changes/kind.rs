@@ -12,10 +12,11 @@ use crate::model::Model;
 use crate::model::table_state::TableState;
 use crate::msg::{Screen, Source};
 use crate::subjects::events::kind::EVENTS;
+use crate::msg::KindId;
 
 pub static CHANGES: ObjectKind = ObjectKind {
-    sources: &[Source::List(&CHANGES)],
-    watch: |_, watch| watch.lists.push(&CHANGES),
+    sources: &[Source::List(KindId::Changes)],
+    watch: |_, watch| watch.lists.push(KindId::Changes),
     is_confidential: true,
     list: Some(&ChangeRows),
     verb: Some(ListVerb {
@@ -30,7 +31,7 @@ pub static CHANGES: ObjectKind = ObjectKind {
         extra_columns: &["id", "node", "index"],
         ..ListVerb::new("changes", "list the registrations, keys and ACLs that changed in the last hour")
     }),
-    ..ObjectKind::new("changes", Screen::Changes, || t!("Changes"))
+    ..ObjectKind::new(KindId::Changes, Screen::Changes, || t!("Changes"))
 };
 
 /// The change on the selected row of Events, if that has the focus.

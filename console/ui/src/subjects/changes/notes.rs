@@ -7,10 +7,11 @@ use super::kind::CHANGES;
 use super::state::{Origin, Report, Subject};
 use crate::model::Model;
 use crate::msg::Source;
+use crate::msg::KindId;
 
 pub(crate) fn notes(model: &Model) -> Vec<String> {
     let mut notes = Vec::new();
-    if model.cluster.poll_errors.contains_key(&Source::List(&CHANGES)) {
+    if model.cluster.poll_errors.contains_key(&Source::List(KindId::Changes)) {
         notes.push(t!("The last request failed: newer changes may be missing.").to_owned());
     }
     let Some(Report { origin, recent }) = &model.cluster.private.changes.coverage else { return notes };

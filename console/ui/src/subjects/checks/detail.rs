@@ -14,6 +14,7 @@ use crate::model::Model;
 use crate::subjects::instances::kind::instance_ref;
 use crate::subjects::instances::state::InstanceCheck;
 use crate::subjects::members::kind::node_ref;
+use crate::msg::KindId;
 
 /// How many lines of a check's output are shown in the details of another object, such as its instance.
 const EXCERPT_LINES: usize = 4;
@@ -53,7 +54,7 @@ pub(crate) fn output_lookup(model: &Model, check: &Check) -> Option<Lookup> {
     let agent = model.cluster.agent()?;
     let runs_it = model.cluster.agent_node() == check.node && !agent.is_balancer() && !agent.is_remote();
     let lacks_output = check.health != Health::Passing && check.cause().is_empty();
-    (runs_it && lacks_output).then(|| Lookup::Object { kind: &CHECKS, id: check.id.clone() })
+    (runs_it && lacks_output).then(|| Lookup::Object { kind: KindId::Checks, id: check.id.clone() })
 }
 
 /// The links to the node of a check, and to its instance.

@@ -19,6 +19,7 @@ use crate::model::table_state::TableState;
 use crate::msg::{Screen, Source};
 use crate::subjects::services::{self, layout};
 use crate::update::navigation;
+use crate::msg::KindId;
 
 pub static CHECKS: ObjectKind = ObjectKind {
     sources: &[Source::Checks],
@@ -50,7 +51,7 @@ pub static CHECKS: ObjectKind = ObjectKind {
         is_refreshed_while_hidden: true,
         ..PaneSpec::DEFAULT
     },
-    ..ObjectKind::new("checks", Screen::Services, || t!("checks"))
+    ..ObjectKind::new(KindId::Checks, Screen::Services, || t!("checks"))
 };
 
 struct CheckRows;

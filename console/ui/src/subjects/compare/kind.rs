@@ -12,6 +12,7 @@ use crate::model::Model;
 use crate::model::list::scrolled;
 use crate::msg::Screen;
 use crate::update::navigation;
+use crate::msg::KindId;
 
 const FIELDS: &[&str] =
     &["node", "datacenter", "role", "leader", "term", "commit", "last_log", "catalog_index", "members_alive"];
@@ -36,7 +37,7 @@ pub static COMPARE: ObjectKind = ObjectKind {
         },
         ..PaneSpec::DEFAULT
     },
-    ..ObjectKind::new("compare", Screen::Network, || t!("compare"))
+    ..ObjectKind::new(KindId::Compare, Screen::Network, || t!("compare"))
 };
 
 /// One row for each of the two compared agents that has answered.

@@ -19,6 +19,7 @@ use crate::subjects::keys::kind::key_ref;
 use crate::subjects::members::kind::MEMBERS;
 use crate::subjects::services::kind::SERVICES;
 use crate::update::navigation;
+use crate::msg::KindId;
 
 pub static FINDINGS: ObjectKind = ObjectKind {
     list: Some(&FindingRows),
@@ -39,7 +40,7 @@ pub static FINDINGS: ObjectKind = ObjectKind {
         opened: update::opened,
         ..PaneSpec::DEFAULT
     },
-    ..ObjectKind::new("findings", Screen::Doctor, || t!("findings"))
+    ..ObjectKind::new(KindId::Findings, Screen::Doctor, || t!("findings"))
 };
 
 struct FindingRows;

@@ -19,6 +19,7 @@ use crate::model::table_state::TableState;
 use crate::msg::Screen;
 use crate::subjects::members::kind::MEMBERS;
 use crate::subjects::raft;
+use crate::msg::KindId;
 
 /// The most voters that get a column of their own.
 const VOTER_COLUMNS_MAX: usize = 7;
@@ -48,7 +49,7 @@ pub static ELECTIONS: ObjectKind = ObjectKind {
         refreshed: |model, _, _| model.cluster.raft.elections.preselect(model.cluster.raft.observed.has_leader()),
         ..PaneSpec::DEFAULT
     },
-    ..ObjectKind::new("elections", Screen::Raft, || t!("elections"))
+    ..ObjectKind::new(KindId::Elections, Screen::Raft, || t!("elections"))
 };
 
 pub(super) struct ElectionRows;

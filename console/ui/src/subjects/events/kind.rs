@@ -28,6 +28,7 @@ use crate::subjects::changes::kind::CHANGES;
 use crate::subjects::changes::notes::notes;
 use crate::subjects::elections::kind::election_detail;
 use crate::update::navigation;
+use crate::msg::KindId;
 
 /// The event log's row of an election is at most this long before or after the election itself, since it may be dated
 /// by the clock of another server.
@@ -36,7 +37,7 @@ const SECOND: i64 = 1_000_000;
 const DAY: i64 = 86_400 * SECOND;
 
 pub static EVENTS: ObjectKind = ObjectKind {
-    watch: |_, watch| watch.lists.push(&CHANGES),
+    watch: |_, watch| watch.lists.push(KindId::Changes),
     list: Some(&EVENT_ROWS),
     up: |model| model.cluster.event_log.leave_changes(),
     detail,
@@ -70,7 +71,7 @@ pub static EVENTS: ObjectKind = ObjectKind {
         is_refreshed_while_hidden: true,
         ..PaneSpec::DEFAULT
     },
-    ..ObjectKind::new("events", Screen::Events, || t!("events"))
+    ..ObjectKind::new(KindId::Events, Screen::Events, || t!("events"))
 };
 
 /// Opens Events with only the changes.

@@ -34,6 +34,7 @@ use crate::subjects::checks::check_history::{CELLS, cells};
 use crate::subjects::services::state::InstanceKey;
 use crate::subjects::services::{self, layout};
 use crate::update::navigation;
+use crate::msg::KindId;
 
 pub static INSTANCES: ObjectKind = ObjectKind {
     sources: &[Source::Instances],
@@ -108,7 +109,7 @@ pub static INSTANCES: ObjectKind = ObjectKind {
         selection_mode: |model| if model.focused() == &INSTANCES { SelectionMode::Pinned } else { SelectionMode::Free },
         ..PaneSpec::DEFAULT
     },
-    ..ObjectKind::new("instances", Screen::Services, || t!("instances"))
+    ..ObjectKind::new(KindId::Instances, Screen::Services, || t!("instances"))
 };
 
 pub(super) struct InstanceRows;
@@ -222,7 +223,7 @@ pub(crate) fn instance_ref(service: &str, node: &str, id: &str) -> ObjectRef {
 
 /// The health of the instance that a link leads to; `None` for an object of another kind.
 pub(crate) fn health(model: &Model, object: &ObjectRef) -> Option<Mark> {
-    if object.kind != &INSTANCES || !model.cluster.checks.known {
+    if object.kind != KindId::Instances || !model.cluster.checks.known {
         return None;
     }
     let (node, id): InstanceKey = object.id.as_ref()?.key()?;

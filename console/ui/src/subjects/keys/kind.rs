@@ -20,6 +20,7 @@ use crate::model::panes::Layout;
 use crate::model::table_state::TableState;
 use crate::msg::{Screen, Source};
 use crate::update::navigation;
+use crate::msg::KindId;
 
 pub static KEYS: ObjectKind = ObjectKind {
     sources: &[Source::Keys],
@@ -62,7 +63,7 @@ pub static KEYS: ObjectKind = ObjectKind {
         refreshed: |model, _, _| model.cluster.private.keys.follow_selection(),
         ..PaneSpec::DEFAULT
     },
-    ..ObjectKind::new("keys", Screen::Keys, || t!("keys"))
+    ..ObjectKind::new(KindId::Keys, Screen::Keys, || t!("keys"))
 };
 
 pub static VALUE: ObjectKind = ObjectKind {
@@ -102,7 +103,7 @@ pub static VALUE: ObjectKind = ObjectKind {
         },
         ..PaneSpec::DEFAULT
     },
-    ..ObjectKind::new("value", Screen::Keys, || t!("value"))
+    ..ObjectKind::new(KindId::Value, Screen::Keys, || t!("value"))
 };
 
 struct KeyRows;

@@ -20,6 +20,7 @@ use crate::msg::Source;
 use crate::subjects::checks::kind::CHECKS;
 use crate::subjects::events::node_log::log_ref;
 use crate::subjects::instances::kind::instance_ref;
+use crate::msg::KindId;
 
 /// The most failing checks of a node that are listed. Further ones are only counted.
 const CHECKS_MAX: usize = 20;
@@ -140,7 +141,7 @@ pub(crate) const CATALOG_NODE: DetailRequest = DetailRequest {
 
 /// Asks the catalog about the node of the selected row.
 pub(crate) fn node_lookup(model: &Model) -> Option<Lookup> {
-    Some(Lookup::Object { kind: &MEMBERS, id: model.selected_node()? })
+    Some(Lookup::Object { kind: KindId::Members, id: model.selected_node()? })
 }
 
 fn catalog_node(name: &str, body: &[u8]) -> serde_json::Result<Vec<Field>> {

@@ -27,6 +27,7 @@ use crate::model::Model;
 use crate::model::table_state::TableState;
 use crate::msg::{Screen, Source};
 use crate::subjects::catalog::nodes::CATALOG_NODES;
+use crate::msg::KindId;
 
 pub static MEMBERS: ObjectKind = ObjectKind {
     sources: &[Source::Members, Source::Coordinates, Source::Registrations],
@@ -76,7 +77,7 @@ pub static MEMBERS: ObjectKind = ObjectKind {
         is_refreshed_while_hidden: true,
         ..PaneSpec::DEFAULT
     },
-    ..ObjectKind::new("members", Screen::Members, || t!("members"))
+    ..ObjectKind::new(KindId::Members, Screen::Members, || t!("members"))
 };
 
 struct MemberRows;

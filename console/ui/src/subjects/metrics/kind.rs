@@ -9,6 +9,7 @@ use crate::kind::ObjectKind;
 use crate::kind::pane::PaneSpec;
 use crate::kind::verb::ListVerb;
 use crate::msg::{Screen, Source};
+use crate::msg::KindId;
 
 const FIELDS: [&str; CHARTS.len() + 2] = {
     let mut names = ["node"; CHARTS.len() + 2];
@@ -29,7 +30,7 @@ pub static METRICS: ObjectKind = ObjectKind {
         ..ListVerb::new("metrics", "list the latest figures of the servers")
     }),
     pane: PaneSpec { draw: view::draw, ..PaneSpec::DEFAULT },
-    ..ObjectKind::new("metrics", Screen::Metrics, || t!("commit time, sync time, requests, memory"))
+    ..ObjectKind::new(KindId::Metrics, Screen::Metrics, || t!("commit time, sync time, requests, memory"))
 };
 
 fn metrics((node, at, sample): (&str, WallTime, &Sample)) -> Vec<String> {

@@ -11,6 +11,7 @@ use crate::kind::pane::PaneSpec;
 use crate::model::Model;
 use crate::msg::Screen;
 use crate::subjects::members::detail::{member_detail, node_lookup};
+use crate::msg::KindId;
 
 /// The most pairs of nodes that are exported. A cluster of thousands of nodes has millions.
 const ROWS_MAX: usize = 50_000;
@@ -42,11 +43,11 @@ pub static SUSPICIONS: ObjectKind = ObjectKind {
         },
         ..PaneSpec::DEFAULT
     },
-    ..ObjectKind::new("suspicions", Screen::Network, || t!("suspicions"))
+    ..ObjectKind::new(KindId::Suspicions, Screen::Network, || t!("suspicions"))
 };
 
 pub static ROUND_TRIPS: ObjectKind = ObjectKind {
-    name: "round-trips",
+    id: KindId::RoundTrips,
     words: || t!("round trips"),
     screen: Screen::Network,
     sheet: |model| Some((&["from", "to", "round_trip_ms"], round_trips(model))),

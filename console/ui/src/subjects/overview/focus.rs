@@ -6,6 +6,7 @@ use shared_diagnosis::attention::is_calm;
 use crate::model::Model;
 use crate::msg::{Action, Screen};
 use crate::subjects::raft::kind::SERVERS;
+use crate::msg::KindId;
 
 /// The subject that comes first on the Overview.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -66,5 +67,5 @@ pub(super) fn release(model: &mut Model) {
 }
 
 fn are_servers_chosen(model: &Model) -> bool {
-    model.place.focus.get(&Screen::Overview) == Some(&&SERVERS)
+    model.place.focus.get(&Screen::Overview).is_some_and(|kind| kind.id == KindId::Servers)
 }

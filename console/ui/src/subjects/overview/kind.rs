@@ -26,6 +26,7 @@ use crate::subjects::events::kind::EVENTS;
 use crate::subjects::members::kind::MEMBERS;
 use crate::subjects::services::catalog;
 use crate::subjects::{checks, events};
+use crate::msg::KindId;
 
 pub static ATTENTION: ObjectKind = ObjectKind {
     watch: |model, watch| {
@@ -52,14 +53,14 @@ pub static ATTENTION: ObjectKind = ObjectKind {
         opened: focus::release,
         ..PaneSpec::DEFAULT
     },
-    ..ObjectKind::new("attention", Screen::Overview, || t!("attention"))
+    ..ObjectKind::new(KindId::Attention, Screen::Overview, || t!("attention"))
 };
 
 pub static RECENT_EVENTS: ObjectKind = ObjectKind {
     mirrors: Some(&EVENTS),
     open: Open::List(&EVENTS),
     pane: PaneSpec { draw: events::view::recent, height: |model| heights(model).events, ..PaneSpec::DEFAULT },
-    ..ObjectKind::new("recent-events", Screen::Overview, || t!("recent events"))
+    ..ObjectKind::new(KindId::RecentEvents, Screen::Overview, || t!("recent events"))
 };
 
 struct AttentionRows;

@@ -22,6 +22,7 @@ use crate::view::{Scene, list, placeholder};
 use crate::widget::panel::Panel;
 use crate::widget::table::{Cell, Column, Table};
 use crate::widget::{line, line_right, piece, row};
+use crate::msg::KindId;
 
 /// Width of the impact pane.
 const IMPACT_WIDTH: u16 = 46;
@@ -94,7 +95,7 @@ fn servers_line(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let rest = Rect { x: area.x + taken, width: area.width - taken, ..area };
     line_right(buf, rest, &[piece(format!("  {hint}  "), theme.part(Part::Faint))]);
     let at = SERVERS.list.and_then(|list| list.position(model).1).unwrap_or(0);
-    scene.on_click(area, Action::SelectRow { kind: &SERVERS, at });
+    scene.on_click(area, Action::SelectRow { kind: KindId::Servers, at });
 }
 
 pub(crate) fn servers(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {

@@ -25,6 +25,7 @@ use crate::model::table_state::TableState;
 use crate::msg::Screen;
 use crate::subjects::members::detail::{member_detail, node_lookup};
 use crate::subjects::overview;
+use crate::msg::KindId;
 
 /// Entries that a follower may lag behind before autopilot calls it unhealthy. Used while autopilot's configuration
 /// is unknown.
@@ -49,11 +50,11 @@ pub static SERVERS: ObjectKind = ObjectKind {
         is_refreshed_while_hidden: true,
         ..PaneSpec::DEFAULT
     },
-    ..ObjectKind::new("servers", Screen::Overview, || t!("servers"))
+    ..ObjectKind::new(KindId::Servers, Screen::Overview, || t!("servers"))
 };
 
 pub static REPLICATION: ObjectKind = ObjectKind {
-    name: "replication",
+    id: KindId::Replication,
     words: || t!("replication"),
     screen: Screen::Raft,
     mirrors: Some(&SERVERS),

@@ -167,7 +167,7 @@ pub(crate) fn watch(model: &mut Model) -> Vec<Effect> {
     for kind in ObjectKind::on(model.place.screen) {
         (kind.watch)(model, &mut watch);
         if kind.can_be_requested(model) {
-            watch.lists.push(kind);
+            watch.lists.push(kind.id);
         }
     }
     crate::alerts::watch(model, &mut watch);

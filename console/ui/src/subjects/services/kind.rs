@@ -22,6 +22,7 @@ use crate::model::panes::Layout;
 use crate::model::table_state::TableState;
 use crate::msg::{Screen, Source};
 use crate::subjects::instances::kind::INSTANCES;
+use crate::msg::KindId;
 
 /// The column with the service that a sidecar belongs to. Choosing it unfolds all sidecars into rows of their own.
 const PROXY_FOR: &str = "proxy_for";
@@ -86,7 +87,7 @@ pub static SERVICES: ObjectKind = ObjectKind {
         },
         ..PaneSpec::DEFAULT
     },
-    ..ObjectKind::new("services", Screen::Services, || t!("services"))
+    ..ObjectKind::new(KindId::Services, Screen::Services, || t!("services"))
 };
 
 struct ServiceRows;

@@ -6,9 +6,10 @@ pub mod write_token;
 use super::policies::POLICIES;
 use crate::actions::Refusal;
 use crate::model::Model;
+use crate::msg::KindId;
 
 fn check_acls_known(model: &Model) -> Result<(), Refusal> {
-    if model.cluster.resources.is_known(&POLICIES) { Ok(()) } else { Err(Refusal::AclsUnknown) }
+    if model.cluster.resources.is_known(KindId::Policies) { Ok(()) } else { Err(Refusal::AclsUnknown) }
 }
 
 /// The words of a field, between blanks or commas.

@@ -21,6 +21,7 @@ use crate::msg::{Effect, Screen};
 use crate::node_agent::{Attempt, NodeAgent, Purpose};
 use crate::update::navigation;
 use crate::update::reach::Offer;
+use crate::msg::KindId;
 
 /// The kind of a node's log lines. Its scope is the name of the node.
 pub static NODE_LOG: ObjectKind = ObjectKind {
@@ -41,7 +42,7 @@ pub static NODE_LOG: ObjectKind = ObjectKind {
     open: EVENTS.open,
     row: EVENTS.row,
     pane: PaneSpec { draw: view::draw, overhead: view::overhead, has_filter_line: true, ..PaneSpec::DEFAULT },
-    ..ObjectKind::new("log", Screen::Log, || t!("Log"))
+    ..ObjectKind::new(KindId::Log, Screen::Log, || t!("Log"))
 };
 
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -16,6 +16,7 @@ use crate::msg::Screen;
 use crate::subjects::keys::restore::kind::BACKUP_DIFF;
 use crate::subjects::keys::{layout, restore};
 use crate::update::navigation;
+use crate::msg::KindId;
 
 pub static BACKUP: ObjectKind = ObjectKind {
     is_confidential: true,
@@ -37,7 +38,7 @@ pub static BACKUP: ObjectKind = ObjectKind {
         overhead: |_, _| 3,
         ..PaneSpec::DEFAULT
     },
-    ..ObjectKind::new("backup", Screen::Backup, || t!("keys"))
+    ..ObjectKind::new(KindId::Backup, Screen::Backup, || t!("keys"))
 };
 
 struct BackupRows;

@@ -12,6 +12,7 @@ use crate::subjects::keys::diff::Comparison;
 use crate::subjects::keys::kind::value_sheet;
 use crate::subjects::keys::layout;
 use crate::update::navigation;
+use crate::msg::KindId;
 
 pub static DIFF: ObjectKind = ObjectKind {
     is_confidential: true,
@@ -35,11 +36,11 @@ pub static DIFF: ObjectKind = ObjectKind {
         refreshed: |model, page, _| show(model, model.cluster.private.keys.history.comparison(), page),
         ..PaneSpec::DEFAULT
     },
-    ..ObjectKind::new("diff", Screen::KeyHistory, || t!("value"))
+    ..ObjectKind::new(KindId::Diff, Screen::KeyHistory, || t!("value"))
 };
 
 pub static BACKUP_DIFF: ObjectKind = ObjectKind {
-    name: "backup-diff",
+    id: KindId::BackupDiff,
     words: || t!("value"),
     screen: Screen::Backup,
     mirrors: Some(&DIFF),

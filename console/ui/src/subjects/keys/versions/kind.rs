@@ -17,6 +17,7 @@ use crate::msg::Screen;
 use crate::subjects::keys::restore::kind::DIFF;
 use crate::subjects::keys::{layout, restore};
 use crate::update::navigation;
+use crate::msg::KindId;
 
 pub static VERSIONS: ObjectKind = ObjectKind {
     is_confidential: true,
@@ -59,7 +60,7 @@ pub static VERSIONS: ObjectKind = ObjectKind {
         overhead: |_, _| 3,
         ..PaneSpec::DEFAULT
     },
-    ..ObjectKind::new("versions", Screen::KeyHistory, || t!("keys"))
+    ..ObjectKind::new(KindId::Versions, Screen::KeyHistory, || t!("keys"))
 };
 
 struct VersionRows;
