@@ -86,7 +86,7 @@ fn large(members: u32) -> Model {
 fn press(model: &mut Model, terminal: &mut Terminal<TestBackend>, code: KeyCode) -> u128 {
     let begun = Instant::now();
     // The main loop sends a tick before each key. The benchmark simulates ten keys a second.
-    update(model, Msg::Tick { now: WallTime::from_micros(model.now.micros() + 100_000) });
+    update(model, Msg::Tick { now: WallTime::from_micros(model.cluster.now.micros() + 100_000) });
     if let Some(action) = keymap::action(model, KeyEvent::new(code, KeyModifiers::NONE)) {
         update(model, Msg::Action(action));
     }

@@ -42,7 +42,9 @@ pub(crate) fn add(model: &mut Model, surveyed: &mut Surveyed, recordings: &[Path
                 let is_change = is_change && !is_first_result;
                 model.cluster.checks.backdate(&origin.node, &state.check_id, *time, health, is_change);
             }
-            Body::Member(event) if event.state().pool == Pool::Lan && model.now.micros_since(*time) < RECENT_US => {
+            Body::Member(event)
+                if event.state().pool == Pool::Lan && model.cluster.now.micros_since(*time) < RECENT_US =>
+            {
                 let state = event.state();
                 let provenance = &event.report().provenance;
                 model.cluster.network.observe(*time, state, provenance, matches!(event, MemberEvent::Refuted(_)));
@@ -63,7 +65,9 @@ pub(crate) fn add(model: &mut Model, surveyed: &mut Surveyed, recordings: &[Path
     }
     let what = "past elections, suspicions, log lines and changes of checks";
     let has_buffer = model.cluster.agent().and_then(|agent| agent.kind) == Some(AgentKind::Quorate);
-    match recorded_model(model, recordings).filter(|past| model.now.micros_since(past.now) < RECORDING_GAP_US) {
+    match recorded_model(model, recordings)
+        .filter(|past| model.cluster.now.micros_since(past.cluster.now) < RECORDING_GAP_US)
+    {
         Some(past) => {
             add_recorded_lines(&past, surveyed);
             model.cluster.checks.backdate_from(&past.cluster.checks);

@@ -54,7 +54,7 @@ pub fn examine(target: &Target, recordings: &[PathBuf]) -> Result<Examination> {
     });
     let mut first = first?;
     let mut unobserved = Model::new(Setup::default());
-    unobserved.now = clock::now();
+    unobserved.cluster.now = clock::now();
     let in_use = first.survey.agents.first();
     let is_at_limit = in_use.is_some_and(|agent| agent.log.shows(Kind::ConnectionLimit));
     let is_cut_off = in_use.is_some_and(AgentFacts::is_forwarding_stuck);

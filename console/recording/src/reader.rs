@@ -310,7 +310,7 @@ fn play(model: &mut Model, path: &Path, header: &Header, start: Option<&Start>) 
     let mut sampled = header.start;
     if !is_first && !header.continues {
         // The recorder did not run between the two segments, so the agents count as disconnected for that time.
-        let at = model.now;
+        let at = model.cluster.now;
         for agent in 0..header.agents.len().min(usize::from(u8::MAX)) {
             let agent = AgentId(u8::try_from(agent).unwrap_or(u8::MAX));
             update(model, Msg::Connection { agent, at, state: ConnectionState::Idle });
@@ -332,7 +332,7 @@ fn play(model: &mut Model, path: &Path, header: &Header, start: Option<&Start>) 
         }
         match json::message(line) {
             Ok(msg) => {
-                let at = msg.at().unwrap_or(model.now);
+                let at = msg.at().unwrap_or(model.cluster.now);
                 if !is_keyframe && at.micros_since(sampled) >= SECOND_US {
                     sampled = at;
                     update(model, Msg::Tick { now: at });
@@ -357,7 +357,7 @@ fn play(model: &mut Model, path: &Path, header: &Header, start: Option<&Start>) 
 /// connection, so that even a segment without messages has a moment to show.
 fn start_history(model: &mut Model, header: &Header, start: &Start) {
     model.cluster.event_log.merge(&start.earlier);
-    model.now = model.now.max(header.start);
+    model.cluster.now = model.cluster.now.max(header.start);
     refresh_derived(model);
     model.history = History::new(start.retention);
     let state = model.cluster.agent().map(|agent| agent.connection.clone()).unwrap_or_default();

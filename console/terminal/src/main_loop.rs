@@ -18,7 +18,6 @@ use console_platform::{Replies, SignalAction, Signals, TerminalInput, clock};
 use console_ui::alerts::Alerts;
 use console_ui::connection::{AgentId, ConnectionState};
 use console_ui::lookup::Lookup;
-use console_ui::model::cluster::Cluster;
 use console_ui::model::discovery::Discover;
 use console_ui::model::history::LoadedSegment;
 use console_ui::model::{Colors, Model, Preferences, Recording, Setup, TerminalCapabilities};
@@ -26,6 +25,7 @@ use console_ui::msg::{Action, DemoAction, DemoFault, Effect, Motion, Msg, Seek};
 use console_ui::subjects::doctor::state::Diagnosis;
 use console_ui::subjects::keys::backup::contents::Backup;
 use console_ui::update::user_command::Invocation;
+use console_ui::visit::Kept;
 use console_ui::{keymap, update, view, visit};
 use crossterm::event::{Event as Input, KeyEventKind, MouseButton, MouseEventKind};
 use shared_client::Settings;
@@ -169,11 +169,7 @@ pub fn run(launch: Launch, demo: Option<&mut dyn DemoControl>) -> Result<Closed>
 
 /// Runs the screen like [`run`], starting from `kept`, the state of the cluster from an earlier screen. Also returns
 /// that state for a later screen.
-pub(crate) fn resume(
-    launch: Launch,
-    demo: Option<&mut dyn DemoControl>,
-    kept: Option<Cluster>,
-) -> Result<(Closed, Cluster)> {
+pub(crate) fn resume(launch: Launch, demo: Option<&mut dyn DemoControl>, kept: Option<Kept>) -> Result<(Closed, Kept)> {
     terminal::check()?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
@@ -217,8 +213,8 @@ struct Console<'s> {
 async fn run_screen(
     launch: Launch,
     mut demo: Option<&mut dyn DemoControl>,
-    kept: Option<Cluster>,
-) -> Result<(Closed, Cluster)> {
+    kept: Option<Kept>,
+) -> Result<(Closed, Kept)> {
     let (sender, messages) = mpsc::channel(QUEUE_CAPACITY);
     let client = Client::start_with_periods(&launch.agents, launch.periods, &sender)?.with_contexts(launch.contexts);
     let signals = Signals::new().wrap_err("listen for signals")?;
@@ -284,7 +280,7 @@ async fn run_screen(
 }
 
 /// Runs the main loop, gives the terminal back, and waits for a migration that is still under way.
-async fn run_to_end(mut console: Console<'_>) -> Result<(Closed, Cluster)> {
+async fn run_to_end(mut console: Console<'_>) -> Result<(Closed, Kept)> {
     let result = console.run().await;
     drop(console.terminal_input);
     drop(console.guard);

@@ -1,7 +1,7 @@
 //! Keeps the datacenters that the screen has shown, so that a return finds their events, actions and undo.
 
 use color_eyre::eyre::Result;
-use console_ui::model::cluster::Cluster;
+use console_ui::visit::Kept;
 
 use crate::main_loop::{self, Closed, DemoControl, Launch, Next};
 
@@ -20,7 +20,7 @@ pub struct Visited {
 struct Visit {
     context: Option<String>,
     addresses: Vec<String>,
-    cluster: Cluster,
+    kept: Kept,
 }
 
 impl Visited {
@@ -29,11 +29,11 @@ impl Visited {
         let context = launch.preferences.context.clone();
         let addresses: Vec<String> = launch.agents.iter().map(|agent| agent.address.clone()).collect();
         let kept = self.take(context.as_deref(), &addresses);
-        let (closed, cluster) = main_loop::resume(launch, demo, kept)?;
+        let (closed, kept) = main_loop::resume(launch, demo, kept)?;
         if self.visits.len() >= KEPT_MAX {
             self.visits.remove(0);
         }
-        self.visits.push(Visit { context, addresses, cluster });
+        self.visits.push(Visit { context, addresses, kept });
         self.next.clone_from(&closed.next);
         Ok(closed)
     }
@@ -41,11 +41,11 @@ impl Visited {
     /// Removes and returns the kept state of the cluster that a new screen opens. It is looked up by the agents'
     /// addresses first, since a failed switch reopens the same ones. Otherwise it is looked up by the datacenter's
     /// name, since its servers may have changed.
-    fn take(&mut self, context: Option<&str>, addresses: &[String]) -> Option<Cluster> {
+    fn take(&mut self, context: Option<&str>, addresses: &[String]) -> Option<Kept> {
         let of_context = || self.visits.iter().enumerate().filter(|(_, visit)| visit.context.as_deref() == context);
-        let is_asked_for = |visit: &Visit| matches!(&self.next, Some(Next::Datacenter(name)) if visit.cluster.datacenter.as_ref() == Some(name));
+        let is_asked_for = |visit: &Visit| matches!(&self.next, Some(Next::Datacenter(name)) if visit.kept.cluster.datacenter.as_ref() == Some(name));
         let by_address = of_context().find(|(_, visit)| visit.addresses == addresses);
         let (at, _) = by_address.or_else(|| of_context().find(|(_, visit)| is_asked_for(visit)))?;
-        Some(self.visits.remove(at).cluster)
+        Some(self.visits.remove(at).kept)
     }
 }

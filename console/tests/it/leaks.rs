@@ -349,7 +349,8 @@ fn no_key_leaks_on_any_screen_or_list() {
     let console = search.open(&[]);
     let model = Model { width: 120, height: 36, ..Model::default() };
     let of_screens = SCREENS.iter().map(|row| (commands::name(Action::Show(row.screen)), row.screen));
-    let lists = ObjectKind::all().filter(|kind| kind.request.is_some()).map(|kind| (kind.name().to_owned(), kind.screen));
+    let lists =
+        ObjectKind::all().filter(|kind| kind.request.is_some()).map(|kind| (kind.name().to_owned(), kind.screen));
     let of_keys = VALUES.map(|(key, _)| (format!("goto {key}"), Screen::Keys));
     let others = [("goto shop", Screen::Services), ("search zq", ANSWER.screen)];
     let places = of_keys

@@ -56,7 +56,7 @@ fn is_on(model: &Model, topic: Topic) -> bool {
 /// Requests, on every screen, the instances of services that may be down. Instances without checks decide whether they
 /// are.
 pub(crate) fn watch(model: &Model, watch: &mut CatalogWatch) {
-    if is_on(model, Topic::Services) && watch.counted.is_empty() && catalog::offers_instances(model) {
+    if is_on(model, Topic::Services) && watch.counted.is_empty() && catalog::offers_instances(&model.cluster) {
         watch.counted = model.cluster.services.unhealthy_to_count(&model.cluster.checks);
     }
 }
@@ -124,7 +124,7 @@ impl Alerts {
         let texts: Vec<String> = news.into_iter().flatten().map(|text| format!("{place}: {text}")).collect();
         if !texts.is_empty() {
             model.place.status_message =
-                Some(StatusMessage { at: model.now, mark: Mark::Warning, text: texts.join("; ") });
+                Some(StatusMessage { at: model.cluster.now, mark: Mark::Warning, text: texts.join("; ") });
         }
         texts
     }
@@ -146,7 +146,7 @@ impl Alerts {
                 QuorumState::NoWrites
             }
         };
-        if !self.quorum.rises(state, model.now) {
+        if !self.quorum.rises(state, model.cluster.now) {
             return None;
         }
         let text = match self.quorum.value? {
@@ -172,7 +172,7 @@ impl Alerts {
         }
         let mut down = Vec::new();
         for (name, is_down) in &mut self.services {
-            if is_down.rises(services.find(name).is_none_or(Service::is_down), model.now) {
+            if is_down.rises(services.find(name).is_none_or(Service::is_down), model.cluster.now) {
                 down.push(name.as_str());
             }
         }

@@ -3,7 +3,6 @@
 use serde::{Deserialize, Serialize};
 use shared_cluster::inquiry::Question;
 
-use crate::kind::ObjectKind;
 use crate::kind::json::JsonRequest;
 use crate::msg::KindId;
 

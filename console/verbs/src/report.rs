@@ -39,29 +39,31 @@ pub fn write(target: &Target, recordings: &[PathBuf], options: &Options) -> Resu
     }
     let Examination { findings, mut model, .. } = examine(target, recordings)?;
     let since_us = u64::try_from(options.since.unwrap_or(SINCE_DEFAULT).as_micros()).unwrap_or(u64::MAX);
-    let start = WallTime::from_micros(model.now.micros().saturating_sub_unsigned(since_us).max(0));
+    let start = WallTime::from_micros(model.cluster.now.micros().saturating_sub_unsigned(since_us).max(0));
     let recorded = recordings.iter().find_map(|path| Recording::open(path).ok()?.model_since(start).ok());
-    let recorded =
-        recorded.filter(|past| past.now >= start && !model.cluster.raft.is_other_cluster(&past.cluster.raft.peers));
+    let recorded = recorded
+        .filter(|past| past.cluster.now >= start && !model.cluster.raft.is_other_cluster(&past.cluster.raft.peers));
     let source = match &recorded {
-        Some(past) => format!("The past is from the recording of this machine, which ends at {}.", time(past.now)),
+        Some(past) => {
+            format!("The past is from the recording of this machine, which ends at {}.", time(past.cluster.now))
+        }
         None => {
             "The past is what the agents remember; HashiCorp's remember none. `console record` keeps it.".to_owned()
         }
     };
     if let Some(mut past) = recorded {
-        if model.now.micros_since(past.now) > u64::from(INTERVAL_S) * 2_000_000 {
-            past.cluster.raft.timeline.record_unknown(past.now);
+        if model.cluster.now.micros_since(past.cluster.now) > u64::from(INTERVAL_S) * 2_000_000 {
+            past.cluster.raft.timeline.record_unknown(past.cluster.now);
         }
         model.cluster.event_log.merge(&past.cluster.event_log);
         model.cluster.raft.timeline = past.cluster.raft.timeline;
         model.cluster.raft.elections = past.cluster.raft.elections;
     } else if model.cluster.raft.elections.newest().next().is_some() {
         model.cluster.raft.timeline =
-            Timeline::of_elections(&model.cluster.raft.elections, &model.cluster.servers, model.now);
+            Timeline::of_elections(&model.cluster.raft.elections, &model.cluster.servers, model.cluster.now);
     }
     let page = page(&model, &findings, start, &source, &Redactor::new(&target.agents)).into_string();
-    let time = model.now.to_string().split('.').next().unwrap_or_default().replace(':', "-");
+    let time = model.cluster.now.to_string().split('.').next().unwrap_or_default().replace(':', "-");
     let path = options.arguments.first().cloned().unwrap_or_else(|| format!("report-{time}Z.html"));
     if path == "-" {
         return Ok(Report { text: page, code: 0 });
@@ -95,10 +97,10 @@ fn page(model: &Model, findings: &[Finding], start: WallTime, source: &str, reda
             }
             body {
                 h1 { (title) }
-                p .faint { (time(start)) " to " (time(model.now)) " UTC, through " (clean(model.cluster.agent_node())) ". " (code_spans::html(source)) }
+                p .faint { (time(start)) " to " (time(model.cluster.now)) " UTC, through " (clean(model.cluster.agent_node())) ". " (code_spans::html(source)) }
                 pre { (status::summary(model)) }
                 h2 { "Timeline" }
-                (timeline_svg::svg(&model.cluster.raft.timeline, axis_start(&model.cluster.raft.timeline, start, model.now), model.now))
+                (timeline_svg::svg(&model.cluster.raft.timeline, axis_start(&model.cluster.raft.timeline, start, model.cluster.now), model.cluster.now))
                 h2 { "Findings" }
                 (table(&["Severity", "Rule", "Subject", "Evidence and fix"], findings.iter().map(|it| finding(it, &text))))
                 h2 { "Elections" }

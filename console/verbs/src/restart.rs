@@ -39,10 +39,10 @@ pub fn run(target: &Target, options: &Options) -> Result<ExitCode> {
     if let Some(warning) = rollout.trust_warning() {
         run.step(clock::now(), Mark::Warning, warning);
     }
-    observer.model.cluster.private.task = Some(TaskRun { rollout: Some(rollout), ..run });
+    observer.model.activity.task = Some(TaskRun { rollout: Some(rollout), ..run });
     let mut printed = 0;
     let mut answer = None;
-    while let Some(run) = &observer.model.cluster.private.task {
+    while let Some(run) = &observer.model.activity.task {
         run.steps.iter().skip(printed).for_each(|step| print(step, options.json));
         printed = run.steps.len();
         match &run.state {

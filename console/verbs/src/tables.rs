@@ -18,10 +18,9 @@ use console_ui::model::cluster::PastEvents;
 use console_ui::model::export::{self, Format};
 use console_ui::model::filter::Filter;
 use console_ui::model::list::SelectionMode;
-use console_ui::msg::{Screen, Source};
-use console_ui::subjects::changes::kind::CHANGES;
-use console_ui::subjects::events::kind::{EVENT_ROWS, EVENTS};
 use console_ui::msg::KindId;
+use console_ui::msg::{Screen, Source};
+use console_ui::subjects::events::kind::{EVENT_ROWS, EVENTS};
 use shared_text::format;
 use shared_text::row_filter::{RowFilter, TEXT_MAX};
 
@@ -138,7 +137,7 @@ fn observe_events(target: &Target, recordings: &[PathBuf]) -> Result<Observer> {
         let lack = if is_ours(model) { "reports no past events but elections" } else { "keeps no past events" };
         let source = match recorded {
             Some(recorded) => {
-                format!("these are from the recording, which ends at {}", clock::format_local(recorded.now))
+                format!("these are from the recording, which ends at {}", clock::format_local(recorded.cluster.now))
             }
             None => "--follow prints new ones, and console record keeps them".to_owned(),
         };

@@ -10,11 +10,10 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use console_ui::connection::ConnectionError;
+use console_ui::msg::KindId;
 use console_ui::msg::{CatalogPurpose, CatalogWatch, Source};
 use console_ui::polled::Polled;
-use console_ui::subjects::changes::kind::CHANGES;
 use console_ui::subjects::changes::state::{Origin, Report};
-use console_ui::msg::KindId;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use shared_api::changes::RecentChanges;

@@ -101,8 +101,8 @@ impl Model {
     /// The forecast for this change, if it is current. An outdated result, as after the console was suspended, counts
     /// as none.
     pub(crate) fn forecast_of(&self, change: &Change) -> Option<&Forecast> {
-        let reading = self.cluster.private.forecast.as_ref().filter(|reading| reading.change == *change)?;
-        let is_current = reading.overdue_us(self.now).is_none_or(|us| us < GRACE_US);
+        let reading = self.activity.forecast.as_ref().filter(|reading| reading.change == *change)?;
+        let is_current = reading.overdue_us(self.cluster.now).is_none_or(|us| us < GRACE_US);
         if is_current { reading.result.as_ref().map(|(forecast, _)| forecast) } else { None }
     }
 }

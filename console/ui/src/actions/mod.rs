@@ -359,6 +359,6 @@ pub(crate) trait DialogAction {
 
 /// The time as part of a file's name.
 pub(crate) fn file_time(model: &Model) -> String {
-    let time = model.now.to_string();
+    let time = model.cluster.now.to_string();
     time.split('.').next().unwrap_or_default().replace(':', "-")
 }

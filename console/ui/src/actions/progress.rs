@@ -15,7 +15,7 @@ pub(crate) const FOLLOW_US: u64 = 60_000_000;
 /// Gives up the operation after [`FOLLOW_US`]. `has_seat` means that its subject should have left the Raft
 /// configuration, and has not.
 pub(crate) fn expire(model: &Model, operation: &mut Operation, has_seat: bool) {
-    let now = model.now;
+    let now = model.cluster.now;
     if now.micros_since(operation.started) < FOLLOW_US {
         return;
     }

@@ -94,7 +94,7 @@ pub(crate) fn unavailable_reason(model: &Model, kind: OperationKind, name: &str)
 /// A dialog title with the status of a member, such as `srv-3: failed 2m ago`.
 pub(crate) fn member_status(model: &Model, node: &str) -> Title {
     let since = |member: &Member| {
-        let age = member.since.map(|at| format::age_whole(model.now.micros_since(at)));
+        let age = member.since.map(|at| format::age_whole(model.cluster.now.micros_since(at)));
         let status = status_word(member.state.status);
         match (age, member.state.status) {
             (Some(age), MemberStatus::Alive) => t!("{status} for {age}", status, age),

@@ -147,12 +147,12 @@ pub fn action(model: &Model, key: KeyEvent) -> Option<Action> {
     let modifiers = modifiers(key);
     // Enter and Escape close a result, even if its dialog has closed itself just before, so that they do not act on the
     // list behind it.
-    if model.cluster.private.success.is_some() && matches!(key.code, KeyCode::Enter | KeyCode::Esc) {
+    if model.activity.success.is_some() && matches!(key.code, KeyCode::Enter | KeyCode::Esc) {
         return Some(Action::Back);
     }
     if model.is_typing() {
         let action = match model.place.overlay {
-            _ if model.cluster.private.dialog.is_some() => dialog_key(key.code, modifiers),
+            _ if model.activity.dialog.is_some() => dialog_key(key.code, modifiers),
             Overlay::Palette => palette_key(key.code, modifiers),
             _ => filter_key(key.code, modifiers),
         };

@@ -4,13 +4,12 @@ use shared_api::changes::Change;
 use shared_i18n::t;
 
 use super::commands::{Argument, Command, Run};
-use crate::kind::ObjectKind;
 use crate::model::Model;
 use crate::model::panes::Layout;
 use crate::model::place::Overlay;
 use crate::msg::Action;
-use crate::subjects::changes::kind::{self as changes, CHANGES};
 use crate::msg::KindId;
+use crate::subjects::changes::kind as changes;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UserCommand {

@@ -70,7 +70,7 @@ impl<'a> Value<'a> {
     /// The age of a state that began at `since`. If that time is unknown, a lower bound from `known_since`, at which
     /// the state already existed. `None` if there is no bound either, or it is too short to show.
     pub fn since(model: &Model, since: Option<WallTime>, known_since: Option<WallTime>) -> Option<Self> {
-        let bound = known_since.filter(|at| model.now.micros_since(*at) >= AGE_BOUND_US_MIN);
+        let bound = known_since.filter(|at| model.cluster.now.micros_since(*at) >= AGE_BOUND_US_MIN);
         since.map(Self::Age).or(bound.map(Self::AgeOver))
     }
 
@@ -90,10 +90,10 @@ impl<'a> Value<'a> {
             Self::Micros(us) => format::rtt(us).into(),
             Self::Address(host, 0) => host.into(),
             Self::Address(host, port) => host_port(host, port).into(),
-            Self::Age(at) => format::age_whole(model.now.micros_since(at)).into(),
-            Self::AgeOver(at) => format!(">{}", format::age_whole(model.now.micros_since(at))).into(),
+            Self::Age(at) => format::age_whole(model.cluster.now.micros_since(at)).into(),
+            Self::AgeOver(at) => format!(">{}", format::age_whole(model.cluster.now.micros_since(at))).into(),
             Self::Clock(at) => shorten(format::clock_millis(at, offset)).into(),
-            Self::DateTime(at) => shorten(format::when(at, model.now, offset)).into(),
+            Self::DateTime(at) => shorten(format::when(at, model.cluster.now, offset)).into(),
             Self::History(cells) => {
                 cells.iter().map(|cell| cell.map_or("?", Health::word)).collect::<Vec<_>>().join(" ").into()
             }

@@ -103,5 +103,5 @@ pub(crate) fn duration_text(model: &Model, since: Option<WallTime>, known_since:
 
 /// The time since `since`, or `?` if that is unknown.
 pub(crate) fn age_text(model: &Model, since: Option<WallTime>) -> String {
-    since.map_or("?".to_owned(), |at| format::age_whole(model.now.micros_since(at)))
+    since.map_or("?".to_owned(), |at| format::age_whole(model.cluster.now.micros_since(at)))
 }

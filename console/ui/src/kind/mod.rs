@@ -29,9 +29,9 @@ use crate::keymap::KeySet;
 use crate::lookup::Lookup;
 use crate::model::Model;
 use crate::model::export::Sheet;
+use crate::msg::KindId;
 use crate::msg::{CatalogWatch, Effect, Screen, Source};
 use crate::subjects::KINDS;
-use crate::msg::KindId;
 
 /// The subcommand and the flags of a shell command.
 type ShellCommand = (&'static str, String);

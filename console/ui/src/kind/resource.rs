@@ -21,9 +21,9 @@ use super::writable::Named;
 use crate::lookup::Lookup;
 use crate::model::Model;
 use crate::model::table_state::TableState;
+use crate::msg::KindId;
 use crate::msg::Screen;
 use crate::view::resource_pane;
-use crate::msg::KindId;
 
 /// A row in the response of a list endpoint. The type must have no field for a secret.
 pub(crate) trait Resource: Debug + Serialize + DeserializeOwned + Send + Sync + 'static {
@@ -73,11 +73,7 @@ pub(crate) fn decode_list<T: DeserializeOwned>(body: &mut dyn Read) -> serde_jso
 
 impl ObjectKind {
     /// The definition that follows from a [`Resource`]. The kind is confidential unless its definition overrides that.
-    pub(crate) const fn of_resource<R: Resource>(
-        id: KindId,
-        screen: Screen,
-        words: fn() -> &'static str,
-    ) -> Self {
+    pub(crate) const fn of_resource<R: Resource>(id: KindId, screen: Screen, words: fn() -> &'static str) -> Self {
         Self {
             request: Some(ListRequest {
                 path: R::PATH,

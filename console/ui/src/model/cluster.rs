@@ -1,4 +1,4 @@
-//! The knowledge of one datacenter, and the operations that were started on it.
+//! The knowledge of one datacenter.
 //!
 //! Each list keeps its filter, order and selection beside its rows, to which they refer.
 
@@ -12,10 +12,10 @@ use shared_cluster::quorum::Verdict;
 use shared_cluster::server::ServerRow;
 use shared_cluster::shell::Shell;
 use shared_events::{Event, Pool};
+use shared_time::WallTime;
 
 use super::agent::Agent;
 use super::discovery::Discovery;
-use super::operation::Operations;
 use super::private::Private;
 use crate::connection::{AgentId, AgentKind, ConnectionState, Identity, Listing};
 use crate::kind::resource::Resources;
@@ -34,6 +34,10 @@ use crate::subjects::services::state::{Service, Services};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Cluster {
+    /// The time of the latest message.
+    pub now: WallTime,
+    /// Whether this is the cluster at an earlier moment, rebuilt from the history.
+    pub is_past: bool,
     pub agents: Vec<Agent>,
     /// The agent whose data is on screen.
     pub active: AgentId,
@@ -81,8 +85,8 @@ pub struct Cluster {
     /// The domain that the names of the nodes share, and that tables leave out.
     pub domain: String,
 
-    /// Operations that were started here, with their progress.
-    pub operations: Operations,
+    /// The nodes that the kept operations of this console remove, so that their loss is no surprise.
+    pub removed_here: Vec<String>,
     /// Last value sent with [`crate::msg::Effect::WatchProcesses`].
     pub process_watch: Vec<AgentId>,
     /// Whether the console has already prompted for a token because the agent refused it. Further prompts open only on

@@ -65,11 +65,11 @@ impl TaskDialog {
 impl Model {
     /// The open dialog, until it is confirmed.
     pub fn form(&self) -> Option<&Form> {
-        if let Some(Dialog::Asking(form)) = &self.cluster.private.dialog { Some(form) } else { None }
+        if let Some(Dialog::Asking(form)) = &self.activity.dialog { Some(form) } else { None }
     }
 
     pub fn form_mut(&mut self) -> Option<&mut Form> {
-        if let Some(Dialog::Asking(form)) = &mut self.cluster.private.dialog { Some(form) } else { None }
+        if let Some(Dialog::Asking(form)) = &mut self.activity.dialog { Some(form) } else { None }
     }
 }
 
@@ -143,7 +143,7 @@ pub struct Form {
 impl Form {
     pub fn new(model: &Model, action: AnyAction) -> Self {
         Self {
-            unread_since: model.now,
+            unread_since: model.cluster.now,
             datacenter: model.cluster.datacenter.clone(),
             blocked_reason: action.get().blocked_reason(model),
             typed_confirmation: TextField::short(""),
@@ -319,7 +319,7 @@ impl Form {
             let text = t!("this dialog was opened in {dc}, but the active agent is now in another datacenter", dc);
             return Some(text);
         }
-        let is_unread = is_recent(self.unread_since, model.now);
+        let is_unread = is_recent(self.unread_since, model.cluster.now);
         is_unread.then(|| t!("the dialog has just changed: read it and press again").to_owned())
     }
 
@@ -384,7 +384,7 @@ impl Form {
     /// operator must read it again.
     pub fn refresh(&mut self, model: &Model) {
         if self.action.get_mut().refresh(model) {
-            self.unread_since = model.now;
+            self.unread_since = model.cluster.now;
         }
         self.keep_focus_on_a_field();
         self.blocked_reason = self.action.get().blocked_reason(model);
@@ -393,7 +393,7 @@ impl Form {
         self.name = stakes.name;
         let confirmation = Confirmation::of(model, self.action.get());
         if self.confirmation != confirmation {
-            self.unread_since = model.now;
+            self.unread_since = model.cluster.now;
             self.require(confirmation);
         }
         let was_waiting = std::mem::replace(&mut self.awaits_forecast, awaits_forecast(model, self.action.get()));

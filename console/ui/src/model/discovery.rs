@@ -53,7 +53,7 @@ pub struct Discovery {
 impl Model {
     /// Whether the verdict is current, even if it rests only on what the servers tell without a token.
     pub fn has_live_verdict(&self) -> bool {
-        self.cluster.is_live() || public_status::is_only_source(self)
+        self.cluster.is_live() || public_status::is_only_source(&self.cluster)
     }
 }
 

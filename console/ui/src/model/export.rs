@@ -47,7 +47,7 @@ impl Format {
 /// overwritten.
 pub fn file_name(model: &Model, format: Format) -> String {
     let name = model.focused().original().name().replace('-', "");
-    let time = model.now.to_string();
+    let time = model.cluster.now.to_string();
     let time = time.split('.').next().unwrap_or_default().replace(':', "-");
     format!("{name}-{time}Z.{}", format.extension())
 }

@@ -1,11 +1,12 @@
-//! The model: the whole state of the console, in [`Cluster`] and [`Place`]. `update` changes it.
+//! The model: the whole state of the console, in [`Cluster`], [`Activity`] and [`Place`]. `update` changes it.
 //!
 //! `view` draws it, `keymap` reads which keys are valid, and the loop redraws when [`Model::dirty`] is set. The model
-//! uses no terminal, HTTP or clock: [`Model::now`] is the time of the latest message.
+//! uses no terminal, HTTP or clock: [`Cluster::now`] is the time of the latest message.
 //!
 //! Each list keeps its filter, order and selection beside its rows in [`Cluster`]. Following a link in the details
 //! pushes the selected object on the trail of [`Place`], so that `esc` finds it again wherever its row has moved.
 
+pub mod activity;
 pub mod agent;
 pub mod cluster;
 pub mod consent;
@@ -30,8 +31,10 @@ pub mod table_state;
 pub mod task;
 pub mod tour;
 
+use activity::Activity;
 use agent::Agent;
 use cluster::Cluster;
+use operation::Operations;
 use panes::{Layout, RowCounts};
 use place::{Overlay, Place};
 use shared_cluster::quorum::Verdict;
@@ -40,10 +43,9 @@ use shared_time::WallTime;
 use crate::alerts::AlertSettings;
 use crate::keymap::user_commands::UserCommand;
 use crate::kind::{ObjectKind, lists};
+use crate::msg::KindId;
 use crate::msg::{Action, DemoFault, Screen, Seek};
 use crate::subjects::overview::focus::{self, Lead};
-use crate::subjects::overview::kind::{ATTENTION, RECENT_EVENTS};
-use crate::msg::KindId;
 
 /// Start options; constant while the console runs.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -118,10 +120,12 @@ pub enum Colors {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Model {
     pub setup: Setup,
-    pub now: WallTime,
     pub width: u16,
     pub height: u16,
     pub cluster: Cluster,
+    pub activity: Activity,
+    /// Operations that were started here, with their progress.
+    pub operations: Operations,
     pub place: Place,
     pub demo: Demo,
     pub consents: consent::Consents,
@@ -188,7 +192,7 @@ impl Model {
 
     /// The second that the clock shows.
     pub fn second(&self) -> i64 {
-        self.now.micros().div_euclid(1_000_000)
+        self.cluster.now.micros().div_euclid(1_000_000)
     }
 
     /// Whether the agent in use says that ACLs hide rows of this pane, or instances that it counts.
@@ -228,7 +232,7 @@ impl Model {
 
     /// Whether keys enter text, because a dialog, the palette or a filter is open.
     pub fn is_typing(&self) -> bool {
-        self.cluster.private.dialog.is_some()
+        self.activity.dialog.is_some()
             || self.place.overlay == Overlay::Palette
             || self.place.overlay == Overlay::None && self.filter().is_some_and(|filter| filter.open)
     }
@@ -248,7 +252,7 @@ impl Model {
             are_events_focused: self.focused().id == KindId::RecentEvents,
             concerns: self.cluster.attention.rows.len(),
             services: self.cluster.services.unhealthy().count().div_ceil(panes::services_across(self)),
-            timeline: self.cluster.raft.timeline.recent_count(self.now),
+            timeline: self.cluster.raft.timeline.recent_count(self.cluster.now),
             is_raft_calm: self.cluster.attention.lead != Lead::Raft,
             elections: self.cluster.raft.elections.len(),
         }

@@ -13,6 +13,7 @@ use shared_time::WallTime;
 
 use crate::actions::AnyAction;
 use crate::actions::batch::PARTS_MAX;
+use crate::model::Model;
 
 /// The most operations that are kept. The oldest are dropped first.
 const KEPT_MAX: usize = 2 * PARTS_MAX;
@@ -143,12 +144,22 @@ pub struct Operations {
     next_id: u64,
 }
 
+impl Model {
+    pub(crate) fn begin_operation(&mut self, operation: Operation) {
+        self.operations.begin(operation);
+        let removes =
+            |kind| matches!(kind, OperationKind::ForceLeave | OperationKind::Prune | OperationKind::RemovePeer);
+        let removals = self.operations.iter().filter(|operation| removes(operation.kind()));
+        self.cluster.removed_here = removals.map(|operation| operation.subject.clone()).collect();
+    }
+}
+
 impl Operations {
     pub fn next_id(&self) -> u64 {
         self.next_id
     }
 
-    pub fn begin(&mut self, operation: Operation) {
+    fn begin(&mut self, operation: Operation) {
         self.next_id = operation.id + 1;
         if self.rows.len() >= KEPT_MAX {
             self.rows.pop_front();

@@ -21,7 +21,8 @@ impl Process {
             if agent.kind == Some(AgentKind::HashiCorp) {
                 return agent.allocations.map(Self::Allocations);
             }
-            let leader_view = agent.leader_view.as_ref().filter(|leader_view| leader_view.is_current(model.now))?;
+            let leader_view =
+                agent.leader_view.as_ref().filter(|leader_view| leader_view.is_current(model.cluster.now))?;
             Some(Self::Boot(leader_view.event.as_ref()?.boot.to_string()))
         })
     }

@@ -213,7 +213,7 @@ impl Rollout {
         if self.needs_authorization {
             return Move::Authorize;
         }
-        let waited_us = model.now.micros_since(*self.waiting_since.get_or_insert(model.now));
+        let waited_us = model.cluster.now.micros_since(*self.waiting_since.get_or_insert(model.cluster.now));
         let is_late = waited_us > self.options.limit_us;
         let wait = |why: String| {
             if is_late {
@@ -252,7 +252,7 @@ impl Rollout {
             return None;
         }
         let (node, votes) = self.current.clone()?;
-        let unchanged_us = model.now.micros_since(*self.unchanged_since.get_or_insert(model.now));
+        let unchanged_us = model.cluster.now.micros_since(*self.unchanged_since.get_or_insert(model.cluster.now));
         if unchanged_us < UNCHANGED_US && !is_late {
             return Some(Move::Wait(t!("no new process of {node} was seen yet", node)));
         }
@@ -307,9 +307,10 @@ impl Rollout {
         let is_down =
             |node: &&String| model.cluster.servers.iter().any(|row| row.node == **node && row.up == Some(false));
         let down = names(self.bystanders.iter().filter(is_down).map(String::as_str));
-        self.bystander_down_since = if down.is_empty() { None } else { self.bystander_down_since.or(Some(model.now)) };
+        self.bystander_down_since =
+            if down.is_empty() { None } else { self.bystander_down_since.or(Some(model.cluster.now)) };
         let is_lasting =
-            self.bystander_down_since.is_some_and(|since| model.now.micros_since(since) >= BYSTANDER_DOWN_US);
+            self.bystander_down_since.is_some_and(|since| model.cluster.now.micros_since(since) >= BYSTANDER_DOWN_US);
         is_lasting.then(|| t!("{down} failed during the restart of {current}", down, current))
     }
 

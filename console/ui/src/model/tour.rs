@@ -76,10 +76,10 @@ impl Tour {
             Self::AwaitReconnection if leader.is_some() => Self::LoseQuorum,
             Self::LoseQuorum if killed_servers(model).count() >= 2 && has_lost_quorum(model) => Self::RestoreQuorum,
             Self::RestoreQuorum if leader.is_some() && can_drain(model) => Self::AwaitFailure,
-            Self::RestoreQuorum if leader.is_some() => Self::Finished(model.now),
+            Self::RestoreQuorum if leader.is_some() => Self::Finished(model.cluster.now),
             Self::AwaitFailure if has_canary_failed(model) => Self::Drain,
             Self::Drain if shows_drain(model) => Self::ReadEffect,
-            Self::ReadEffect if model.cluster.private.dialog.is_none() => Self::Finished(model.now),
+            Self::ReadEffect if model.activity.dialog.is_none() => Self::Finished(model.cluster.now),
             _ => return None,
         };
         (next != *self).then_some(next)
@@ -105,7 +105,7 @@ impl Tour {
             Self::AwaitFailure | Self::Drain | Self::ReadEffect => 4,
             Self::Finished(at) => {
                 let text = t!("Done: all three servers are back. : finds every command, q ends the demo");
-                return (model.now.micros_since(*at) < FAREWELL_US).then(|| text.to_owned());
+                return (model.cluster.now.micros_since(*at) < FAREWELL_US).then(|| text.to_owned());
             }
         };
         let Instruction { remark, order } = match self.stray_fault(model) {

@@ -5,7 +5,6 @@ use shared_cluster::operation::OperationKind;
 
 use super::DemoAction;
 use super::KindId;
-use crate::kind::ObjectKind;
 use crate::text_field::Edit;
 
 /// The meaning of a key press. No action changes the cluster directly: [`Action::OpenDialog`] opens a dialog, and

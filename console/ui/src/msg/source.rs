@@ -2,12 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::KindId;
 #[cfg(doc)]
 use super::Msg;
-use super::KindId;
 use crate::kind::ObjectKind;
 use crate::polled::Polled;
-use crate::subjects::changes::kind::CHANGES;
 
 /// Endpoints that are polled separately, so that each can fail alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -2,10 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::kind::ObjectKind;
+use super::KindId;
 use crate::node_agent::NodeAgent;
 use crate::subjects::events::node_log::LogWatch;
-use super::KindId;
 
 /// Catalog data that the current screen needs beyond the regular polling.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

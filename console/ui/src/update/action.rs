@@ -100,7 +100,7 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
         Action::DismissNotice => model.cluster.raft.lost_voters = None,
         Action::Save => return recovery::update::save(model),
         Action::ZoomTimeline(zoom) => {
-            let all = model.cluster.raft.timeline.span_us(model.now);
+            let all = model.cluster.raft.timeline.span_us(model.cluster.now);
             model.place.span.zoom(zoom == Zoom::In, all);
         }
         Action::Demo(action) => return dialog::demo(model, action),
@@ -200,7 +200,8 @@ fn move_sideways(model: &mut Model, action: Action) {
         Action::Left => t!("this is the first pane: l goes to the next one"),
         _ => t!("this is the last pane: h goes to the one before"),
     };
-    model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Unknown, text: text.to_owned() });
+    model.place.status_message =
+        Some(StatusMessage { at: model.cluster.now, mark: Mark::Unknown, text: text.to_owned() });
 }
 
 /// Scrolls the open overlay, or moves the selection of the focused pane.
@@ -226,7 +227,7 @@ fn go(model: &mut Model, motion: Motion) {
 /// followed. Returns whether there was one.
 pub(super) fn back(model: &mut Model) -> bool {
     model.place.arrival = None;
-    if model.cluster.private.dialog.is_some() {
+    if model.activity.dialog.is_some() {
         dialog::close(model);
     } else if navigation::shows_linked_details(model) {
         return navigation::back(model);
@@ -297,7 +298,7 @@ fn find(model: &mut Model, is_forward: bool) -> Vec<Effect> {
             message = t!("match {at} of {count}", at = next + 1, count = found.len());
         }
     }
-    model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Unknown, text: message });
+    model.place.status_message = Some(StatusMessage { at: model.cluster.now, mark: Mark::Unknown, text: message });
     effects
 }
 
@@ -306,7 +307,7 @@ fn focused_list(model: &mut Model) -> Option<&'static dyn List> {
     let list = model.focused().list;
     if list.is_none() {
         let text = t!("this pane has no list with columns: tab goes to the next one").to_owned();
-        model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Unknown, text });
+        model.place.status_message = Some(StatusMessage { at: model.cluster.now, mark: Mark::Unknown, text });
     }
     list
 }
@@ -328,7 +329,7 @@ fn save_list(model: &mut Model) -> Vec<Effect> {
         Some(text) => vec![Effect::Save { name: export::file_name(model, format), text, is_public: false }],
         None => {
             let text = t!("nothing to export yet").to_owned();
-            model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Unknown, text });
+            model.place.status_message = Some(StatusMessage { at: model.cluster.now, mark: Mark::Unknown, text });
             Vec::new()
         }
     }
@@ -346,7 +347,7 @@ fn copy(model: &mut Model, format: CopyFormat) -> Vec<Effect> {
         Some(text) => (Mark::Good, t!("copied: {text}", text)),
         None => (Mark::Unknown, t!("nothing to copy from this row").to_owned()),
     };
-    model.place.status_message = Some(StatusMessage { at: model.now, mark, text: message });
+    model.place.status_message = Some(StatusMessage { at: model.cluster.now, mark, text: message });
     text.map(Effect::Copy).into_iter().collect()
 }
 

@@ -6,15 +6,15 @@ use shared_i18n::t;
 use shared_time::WallTime;
 
 use crate::connection::{AgentId, AgentKind, ConnectionError, ConnectionState, Route};
-use crate::model::Model;
 use crate::model::agent::Agent;
+use crate::model::cluster::Cluster;
 use crate::subjects::events::log_entries;
 use crate::subjects::events::state::{Kind, NewEntry};
 
 /// Handles a new connection state. Returns whether the screen changed.
-pub(super) fn state_changed(model: &mut Model, id: AgentId, at: WallTime, state: ConnectionState) -> bool {
-    model.now = model.now.max(at);
-    let Some(agent) = model.cluster.agent_mut(id) else { return false };
+pub(super) fn state_changed(cluster: &mut Cluster, id: AgentId, at: WallTime, state: ConnectionState) -> bool {
+    cluster.now = cluster.now.max(at);
+    let Some(agent) = cluster.agent_mut(id) else { return false };
     let was_live = matches!(agent.connection, ConnectionState::Live { .. });
     let address = shared_api::address::node(&agent.address).unwrap_or(&agent.address).to_owned();
     let message = log_message(agent, &address, &state);
@@ -34,28 +34,28 @@ pub(super) fn state_changed(model: &mut Model, id: AgentId, at: WallTime, state:
         ConnectionState::Observed { kind } => (agent.kind, agent.lost_at) = (Some(*kind), None),
         ConnectionState::Connecting { .. } | ConnectionState::Idle | ConnectionState::Unobserved { .. } => {}
     }
-    if was_live && !matches!(state, ConnectionState::Live { .. }) && id == model.cluster.active {
-        model.cluster.checks.gaps.begin(at);
+    if was_live && !matches!(state, ConnectionState::Live { .. }) && id == cluster.active {
+        cluster.checks.gaps.begin(at);
     }
-    let Some(agent) = model.cluster.agent_mut(id) else { return false };
+    let Some(agent) = cluster.agent_mut(id) else { return false };
     let goes_live = matches!(state, ConnectionState::Live { .. });
     let was_source = is_source(agent, at);
     update_leader_view(agent, at, &state);
     agent.connection = state;
-    if was_source && !model.cluster.agents.iter().any(|agent| is_source(agent, at)) {
-        model.cluster.raft.connection_lost(at);
+    if was_source && !cluster.agents.iter().any(|agent| is_source(agent, at)) {
+        cluster.raft.connection_lost(at);
     }
     if let Some((level, mark, text)) = message {
-        model.cluster.event_log.push(NewEntry { at, node: "console".into(), kind: Kind::Console, level, mark, text });
+        cluster.event_log.push(NewEntry { at, node: "console".into(), kind: Kind::Console, level, mark, text });
     }
     if goes_live && !was_live {
-        if id != model.cluster.active && !model.cluster.is_live() {
-            model.cluster.active = id;
-            log_entries::console(model, at, Mark::Good, t!("now connected to {address}", address));
+        if id != cluster.active && !cluster.is_live() {
+            cluster.active = id;
+            log_entries::console(cluster, at, Mark::Good, t!("now connected to {address}", address));
         }
-        if id == model.cluster.active {
-            model.cluster.poll_errors.clear();
-            model.cluster.is_loading_snapshot = false;
+        if id == cluster.active {
+            cluster.poll_errors.clear();
+            cluster.is_loading_snapshot = false;
         }
     }
     true
@@ -129,15 +129,15 @@ fn update_leader_view(agent: &mut Agent, at: WallTime, state: &ConnectionState) 
     }
 }
 
-pub(super) fn route_found(model: &mut Model, id: AgentId, route: Route) -> bool {
-    let Some(agent) = model.cluster.agent_mut(id) else { return false };
+pub(super) fn route_found(cluster: &mut Cluster, id: AgentId, route: Route) -> bool {
+    let Some(agent) = cluster.agent_mut(id) else { return false };
     agent.route = route;
     true
 }
 
-pub(super) fn contact(model: &mut Model, id: AgentId, at: WallTime, rtt_us: Option<u64>) -> bool {
-    model.now = model.now.max(at);
-    let Some(agent) = model.cluster.agent_mut(id) else { return false };
+pub(super) fn contact(cluster: &mut Cluster, id: AgentId, at: WallTime, rtt_us: Option<u64>) -> bool {
+    cluster.now = cluster.now.max(at);
+    let Some(agent) = cluster.agent_mut(id) else { return false };
     agent.last_contact = Some(at);
     // No redraw is needed, because the header shows the new round trip with the next tick.
     agent.rtt_us = rtt_us.or(agent.rtt_us);

@@ -29,7 +29,7 @@ pub fn refresh_derived(model: &mut Model) -> Vec<Effect> {
     if let Some(past) = &mut model.past {
         refresh_derived(past);
     }
-    let rows = public_status::server_rows(model);
+    let rows = public_status::server_rows(&model.cluster);
     let roles = |rows: &[ServerRow]| rows.iter().map(|row| (row.id.clone(), row.role)).collect::<Vec<_>>();
     if roles(&rows) != roles(&model.cluster.servers) {
         // Sort and filter the members again, because that can depend on their roles in Raft.
@@ -49,8 +49,8 @@ pub fn refresh_derived(model: &mut Model) -> Vec<Effect> {
         let members = model.cluster.members.lan().map(|member| member.state.name.as_str());
         let servers = model.cluster.servers.iter().map(|row| row.node.as_str());
         model.cluster.domain = shared_domain(members.chain(servers)).to_owned();
-        model.cluster.members.find_late(model.now);
-        model.cluster.network.forget_departed(&model.cluster.members, model.now);
+        model.cluster.members.find_late(model.cluster.now);
+        model.cluster.network.forget_departed(&model.cluster.members, model.cluster.now);
         model.cluster.attention.rows = attention::gather(model);
     }
     model.cluster.attention.lead = focus::lead(model);
@@ -118,7 +118,7 @@ pub(super) fn page(model: &Model, kind: &'static ObjectKind) -> usize {
 
 /// Records the current role of each server on the timeline. More precise records from events are kept.
 fn timeline(model: &mut Model) {
-    let now = model.now;
+    let now = model.cluster.now;
     let has_leader = model.cluster.raft.has_leader();
     // Record the start of the term here, because polling reports the term later than the leader's name.
     if let Some((term, since)) = model.cluster.raft.leader_info().and_then(|info| info.term.zip(info.since)) {
@@ -160,6 +160,6 @@ fn timeline(model: &mut Model) {
         model.cluster.raft.timeline.record(&row.node, now, phase);
     }
     for (mark, text) in changes {
-        log_entries::raft(model, now, "console", mark, text);
+        log_entries::raft(&mut model.cluster, now, "console", mark, text);
     }
 }

@@ -27,7 +27,7 @@ pub(super) fn open(model: &mut Model, kind: OperationKind) -> Vec<Effect> {
     let opening = actions::definition(kind).try_open(model);
     let opened = if let Ok(Opening::Dialog(action)) = &opening { action.get().kind() } else { kind };
     // Only one task can run at a time.
-    let is_busy = model.cluster.private.task.as_ref().is_some_and(|run| !run.has_ended());
+    let is_busy = model.activity.task.as_ref().is_some_and(|run| !run.has_ended());
     if is_busy && matches!(opened, OperationKind::Task(_)) {
         show_task(model);
         return Vec::new();
@@ -53,14 +53,14 @@ pub(crate) fn show(model: &mut Model, action: AnyAction) {
     {
         selection::pin(model, &node);
     }
-    model.cluster.private.forecast = None;
+    model.activity.forecast = None;
     let form = Form::new(model, action);
     set(model, Some(Dialog::Asking(Box::new(form))));
 }
 
 /// Shows the steps of the running task.
 pub(crate) fn show_task(model: &mut Model) {
-    if !matches!(model.cluster.private.dialog, Some(Dialog::Running(_))) {
+    if !matches!(model.activity.dialog, Some(Dialog::Running(_))) {
         set(model, Some(Dialog::Running(TaskDialog::default())));
     }
 }
@@ -68,17 +68,17 @@ pub(crate) fn show_task(model: &mut Model) {
 pub(super) fn set(model: &mut Model, dialog: Option<Dialog>) {
     model.place.overlay = if dialog.is_some() { Overlay::Dialog } else { Overlay::None };
     model.place.overlay_top = 0;
-    model.cluster.private.dialog = dialog;
+    model.activity.dialog = dialog;
 }
 
 pub(crate) fn reject(model: &mut Model, text: String) -> Vec<Effect> {
-    model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Warning, text });
+    model.place.status_message = Some(StatusMessage { at: model.cluster.now, mark: Mark::Warning, text });
     Vec::new()
 }
 
 /// Handles a key in the open dialog, or the answer to the offer of a screen.
 pub(super) fn key(model: &mut Model, key: DialogKey) -> Vec<Effect> {
-    match &model.cluster.private.dialog {
+    match &model.activity.dialog {
         Some(Dialog::Asking(_)) => return form_key(model, key),
         None if key == DialogKey::Accept => return reach::accept(model),
         None if key == DialogKey::Refuse => return reach::refuse(model),
@@ -92,8 +92,8 @@ pub(super) fn key(model: &mut Model, key: DialogKey) -> Vec<Effect> {
 
 /// Handles a key in a dialog that shows the steps of a task.
 fn task_key(model: &mut Model, key: DialogKey) -> Vec<Effect> {
-    let Some(Dialog::Running(dialog)) = &mut model.cluster.private.dialog else { return Vec::new() };
-    match (key, model.cluster.private.task.as_ref().map(|run| &run.state)) {
+    let Some(Dialog::Running(dialog)) = &mut model.activity.dialog else { return Vec::new() };
+    match (key, model.activity.task.as_ref().map(|run| &run.state)) {
         (DialogKey::Char('y'), Some(TaskState::Asking { .. } | TaskState::Planned)) => return task::proceed(model),
         (DialogKey::Char('y'), Some(TaskState::Applying)) => return plan::update::confirm_exit(model),
         (DialogKey::Char('q'), Some(TaskState::Applying)) => plan::update::ask_before(model, Effect::Quit),
@@ -121,7 +121,7 @@ fn task_key(model: &mut Model, key: DialogKey) -> Vec<Effect> {
 
 /// Stores the secret of a new token, but only in the open dialog of the task that has created it.
 pub(super) fn token_created(model: &mut Model, secret: NewSecret) -> bool {
-    if let Some(Dialog::Running(dialog)) = &mut model.cluster.private.dialog {
+    if let Some(Dialog::Running(dialog)) = &mut model.activity.dialog {
         dialog.secret = Some((secret, Disclosure::Hidden));
     }
     true
@@ -144,7 +144,7 @@ pub(crate) fn edited(model: &mut Model, text: Option<String>) {
 }
 
 fn form_key(model: &mut Model, key: DialogKey) -> Vec<Effect> {
-    let now = model.now;
+    let now = model.cluster.now;
     let Some(form) = model.form_mut() else { return Vec::new() };
     let closes = key == DialogKey::Confirm && form.focus == Field::Cancel;
     form.was_warned &= closes;
@@ -181,9 +181,9 @@ fn form_key(model: &mut Model, key: DialogKey) -> Vec<Effect> {
 /// Inserts a character as text, whatever has the focus.
 pub(super) fn insert_char(model: &mut Model, c: char) -> Vec<Effect> {
     input(model, |form, model| {
-        if !c.is_control() && form.insert(c.encode_utf8(&mut [0; 4]), model.now) == InsertResult::NoTextField {
+        if !c.is_control() && form.insert(c.encode_utf8(&mut [0; 4]), model.cluster.now) == InsertResult::NoTextField {
             // The user is typing without reading the question, so confirmations are ignored for a moment.
-            form.unread_since = model.now;
+            form.unread_since = model.cluster.now;
         }
     })
 }
@@ -191,7 +191,7 @@ pub(super) fn insert_char(model: &mut Model, c: char) -> Vec<Effect> {
 /// Inserts pasted text, which is already cleaned.
 pub(super) fn paste(model: &mut Model, text: &str) -> Vec<Effect> {
     let mut result = InsertResult::Accepted;
-    let effects = input(model, |form, model| result = form.insert(text, model.now));
+    let effects = input(model, |form, model| result = form.insert(text, model.cluster.now));
     let why = match result {
         InsertResult::Accepted => return effects,
         InsertResult::NoTextField => t!("paste ignored: no text field has the focus").to_owned(),
@@ -214,9 +214,9 @@ fn next_choice(model: &mut Model) -> Vec<Effect> {
 
 /// Changes the open form, with the rest of the model at hand.
 fn with_form<T>(model: &mut Model, change: impl FnOnce(&mut Form, &Model) -> T) -> Option<T> {
-    let mut dialog = model.cluster.private.dialog.take();
+    let mut dialog = model.activity.dialog.take();
     let result = if let Some(Dialog::Asking(form)) = &mut dialog { Some(change(form, model)) } else { None };
-    model.cluster.private.dialog = dialog;
+    model.activity.dialog = dialog;
     result
 }
 
@@ -263,7 +263,7 @@ fn confirm(model: &mut Model) -> Vec<Effect> {
         }
         Field::Cancel => {
             let text = t!("cancelled: nothing was changed").to_owned();
-            model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Quiet, text });
+            model.place.status_message = Some(StatusMessage { at: model.cluster.now, mark: Mark::Quiet, text });
             close(model);
             Vec::new()
         }
@@ -271,25 +271,25 @@ fn confirm(model: &mut Model) -> Vec<Effect> {
         _ if sends && form.is_unlocked() => send(model),
         Field::Do => Vec::new(),
         Field::Text(_) if sends => send(model),
-        Field::Text(_) | Field::Remark => input(model, |form, model| form.leave_field(model.now)),
+        Field::Text(_) | Field::Remark => input(model, |form, model| form.leave_field(model.cluster.now)),
         Field::Choice | Field::Checkbox => next_choice(model),
     }
 }
 
 /// Names what closing the dialog would lose, unless the operator was told already.
 fn take_warning(model: &mut Model) -> Option<&'static str> {
-    let private = &model.cluster.private;
+    let activity = &model.activity;
     let has_failed =
-        private.task.as_ref().is_some_and(|run| matches!(run.state, TaskState::Ended { has_failed: true, .. }));
+        activity.task.as_ref().is_some_and(|run| matches!(run.state, TaskState::Ended { has_failed: true, .. }));
     let has_edit = |action: &AnyAction| action.get().document(model).is_some_and(|document| document.is_edited);
     let edit = t!("your edit is not written: esc again discards it");
-    let warning = match private.dialog.as_ref()? {
+    let warning = match activity.dialog.as_ref()? {
         Dialog::Asking(form) if has_edit(&form.action) => edit,
         Dialog::Running(task) if task.has_unread_secret() => t!("you have not seen the secret: esc again forgets it"),
         Dialog::Running(task) if has_failed && task.retry().is_some_and(has_edit) => edit,
         _ => return None,
     };
-    match model.cluster.private.dialog.as_mut()? {
+    match model.activity.dialog.as_mut()? {
         Dialog::Asking(form) if !form.was_warned => form.warn(),
         Dialog::Running(task) if !task.was_warned => task.was_warned = true,
         _ => return None,
@@ -303,15 +303,15 @@ pub(super) fn close(model: &mut Model) {
         return;
     }
     editor::discard(model);
-    match model.cluster.private.dialog.take() {
+    match model.activity.dialog.take() {
         Some(Dialog::Sent(ids)) => {
             let is_unanswered = |operation: &&Operation| {
                 operation.finished.is_none() && operation.accepted.is_none() && operation.queued.is_none()
             };
-            if let Some(operation) = ids.filter_map(|id| model.cluster.operations.find(id)).find(is_unanswered) {
+            if let Some(operation) = ids.filter_map(|id| model.operations.find(id)).find(is_unanswered) {
                 let title = operation.title();
                 let text = t!("{title}: stopped waiting, the change may still happen", title);
-                model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Warning, text });
+                model.place.status_message = Some(StatusMessage { at: model.cluster.now, mark: Mark::Warning, text });
             }
         }
         Some(Dialog::Asking(_) | Dialog::Running(_)) | None => {}
@@ -332,22 +332,22 @@ fn send(model: &mut Model) -> Vec<Effect> {
     action.get_mut().begin(model);
     actions::definition(action.get().kind()).marks.clear(model);
     if let OperationKind::Task(task) = action.get().kind() {
-        model.cluster.private.task = Some(TaskRun::new(task, None));
+        model.activity.task = Some(TaskRun::new(task, None));
         let offered = if let Plan::RunAndOffer(_, offered) = &plan { Some(offered.clone()) } else { None };
         let dialog = TaskDialog { action: Some(Box::new(action.clone())), offered, ..TaskDialog::default() };
         set(model, Some(Dialog::Running(dialog)));
     }
-    let first = model.cluster.operations.next_id();
+    let first = model.operations.next_id();
     match plan {
         Plan::Sequence(parts) => {
             let effect = sequence::begin(model, &action, &parts, &confirmation);
-            set(model, Some(Dialog::Sent(first..model.cluster.operations.next_id())));
+            set(model, Some(Dialog::Sent(first..model.operations.next_id())));
             Vec::from_iter(effect)
         }
         Plan::Send(delivery) => {
             let effects =
                 delivery.requests.iter().map(|request| operation::begin(model, &action, &delivery, request)).collect();
-            set(model, Some(Dialog::Sent(first..model.cluster.operations.next_id())));
+            set(model, Some(Dialog::Sent(first..model.operations.next_id())));
             effects
         }
         Plan::Run(job) | Plan::RunAndOffer(job, _) => task::run(model, job),
@@ -407,7 +407,7 @@ pub(super) fn demo_done(
     result: Result<String, String>,
     faults: Vec<DemoFault>,
 ) -> bool {
-    model.now = model.now.max(at);
+    model.cluster.now = model.cluster.now.max(at);
     model.demo.faults = faults;
     let (mark, level, text) = match result {
         Ok(text) => (Mark::Warning, Level::Warn, text),

@@ -34,7 +34,7 @@ pub(super) fn begin(model: &mut Model, with_token: bool) -> Vec<Effect> {
         [] => t!("all running servers are connected").to_owned(),
         servers => t!("asking {names}", names = names(servers.iter().map(|server| &server.node))),
     };
-    model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Unknown, text });
+    model.place.status_message = Some(StatusMessage { at: model.cluster.now, mark: Mark::Unknown, text });
     if servers.is_empty() {
         return Vec::new();
     }
@@ -65,7 +65,7 @@ pub(super) fn effects(model: &mut Model) -> Vec<Effect> {
     if is_same_network && model.has_live_verdict() {
         effects.extend(probe(model));
     }
-    effects.extend(public_status::ask(model));
+    effects.extend(public_status::ask(&mut model.cluster));
     effects
 }
 
@@ -76,7 +76,7 @@ fn sought(model: &Model) -> Vec<ListedServer> {
     let is_tls = model.cluster.agent().is_some_and(|agent| agent.address.starts_with("https://"));
     let may_be_admitted = is_tls || model.setup.discover == Discover::WithToken || !model.cluster.has_access_control();
     let answering = model.cluster.discovery.public_status.answering.as_deref().unwrap_or_default();
-    if !answering.is_empty() && may_be_admitted && public_status::lacks_standby(model) {
+    if !answering.is_empty() && may_be_admitted && public_status::lacks_standby(&model.cluster) {
         let mut relayed = discovery::without_own_connection(model);
         relayed.retain(|server| answering.contains(&server.node) && !servers.contains(server));
         servers.extend(relayed);
@@ -85,7 +85,7 @@ fn sought(model: &Model) -> Vec<ListedServer> {
 }
 
 fn is_due(model: &Model, last: WallTime, (with_leader, without): (u64, u64)) -> bool {
-    model.now.micros_since(last) >= if model.cluster.raft.has_leader() { with_leader } else { without }
+    model.cluster.now.micros_since(last) >= if model.cluster.raft.has_leader() { with_leader } else { without }
 }
 
 /// Starts the searches that are due, with one request for each server, so that one that hangs does not delay the
@@ -101,11 +101,11 @@ fn search(model: &mut Model) -> Vec<Effect> {
         // A server that has just joined or returned opens its HTTP port a moment later.
         let member = model.cluster.members.find(shared_events::Pool::Lan, &server.node);
         let has_joined =
-            member.and_then(|it| it.since).is_some_and(|at| model.now.micros_since(at) < SEARCH_PAUSE_US.0);
+            member.and_then(|it| it.since).is_some_and(|at| model.cluster.now.micros_since(at) < SEARCH_PAUSE_US.0);
         let pauses = if has_joined { (SEARCH_PAUSE_US.1, SEARCH_PAUSE_US.1) } else { SEARCH_PAUSE_US };
         if last.is_none_or(|last| !last.is_running && is_due(model, last.at, pauses)) {
             let attempt = model.cluster.discovery.attempts.entry(server.node.clone()).or_default();
-            (attempt.at, attempt.is_running) = (model.now, true);
+            (attempt.at, attempt.is_running) = (model.cluster.now, true);
             effects.push(Effect::Discover { agent, servers: vec![server], with_token });
         }
     }
@@ -131,13 +131,13 @@ fn probe(model: &mut Model) -> Option<Effect> {
     if ports.is_empty() || discovery.is_probing || !is_due {
         return None;
     }
-    (discovery.probed_at, discovery.is_probing) = (Some(model.now), true);
+    (discovery.probed_at, discovery.is_probing) = (Some(model.cluster.now), true);
     Some(Effect::ProbeRaftPorts(ports))
 }
 
 /// Applies the result of a probe. Ports in neither list did not answer.
 pub(super) fn probed(model: &mut Model, at: WallTime, open: Vec<String>, closed: Vec<String>) -> bool {
-    model.now = model.now.max(at);
+    model.cluster.now = model.cluster.now.max(at);
     let before = std::mem::take(&mut model.cluster.discovery.raft_ports);
     let were_listening = std::mem::replace(&mut model.cluster.raft.listening, open.iter().cloned().collect());
     let closed = closed.into_iter().map(|id| (id.clone(), before.get(&id).copied().flatten().or(Some(at))));
@@ -154,7 +154,7 @@ pub(super) fn probed(model: &mut Model, at: WallTime, open: Vec<String>, closed:
 
 /// Adds the servers that answered, and reports the others.
 pub(crate) fn found(model: &mut Model, at: WallTime, with_token: bool, servers: Vec<DiscoveredServer>) -> bool {
-    model.now = model.now.max(at);
+    model.cluster.now = model.cluster.now.max(at);
     let like = given_agent(model);
     let is_asked = servers.iter().filter(|server| model.cluster.discovery.asked.remove(&server.node)).count() > 0;
     let mut connected = Vec::new();
@@ -196,7 +196,7 @@ pub(crate) fn found(model: &mut Model, at: WallTime, with_token: bool, servers: 
     let failure = if is_asked { Mark::Warning } else { Mark::Quiet };
     let mark = if texts.len() == 1 && !connected.is_empty() { Mark::Good } else { failure };
     for text in &texts {
-        log_entries::console(model, at, mark, text.clone());
+        log_entries::console(&mut model.cluster, at, mark, text.clone());
     }
     if is_asked {
         model.place.status_message = Some(StatusMessage { at, mark, text: texts.join("; ") });

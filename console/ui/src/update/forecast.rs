@@ -18,7 +18,7 @@ fn wanted(model: &Model) -> Option<Change> {
 }
 
 pub(super) fn request(model: &mut Model) -> Option<Effect> {
-    let previous = model.cluster.private.forecast.take();
+    let previous = model.activity.forecast.take();
     let of_sequence = sequence::next_change(model);
     // The forecast of a task is read from the agent that will also make the change.
     let is_task =
@@ -26,24 +26,24 @@ pub(super) fn request(model: &mut Model) -> Option<Effect> {
     let agent = if is_task { task::agent_with_token(model) } else { model.cluster.active };
     let change = of_sequence.or_else(|| wanted(model))?;
     let previous = previous.filter(|reading| reading.change == change);
-    if previous.as_ref().is_some_and(|reading| reading.is_pending || reading.overdue_us(model.now).is_none()) {
-        model.cluster.private.forecast = previous;
+    if previous.as_ref().is_some_and(|reading| reading.is_pending || reading.overdue_us(model.cluster.now).is_none()) {
+        model.activity.forecast = previous;
         return None;
     }
     let result = previous.and_then(|reading| reading.result);
-    model.cluster.private.forecast = Some(Reading { change: change.clone(), result, is_pending: true });
+    model.activity.forecast = Some(Reading { change: change.clone(), result, is_pending: true });
     Some(Effect::Forecast { agent, change })
 }
 
 pub(super) fn received(model: &mut Model, change: &Change, forecast: Forecast) -> bool {
-    let now = model.now;
+    let now = model.cluster.now;
     let must_be_read = forecast.is_severe() && model.forecast_of(change) != Some(&forecast);
-    let Some(reading) = model.cluster.private.forecast.take_if(|reading| reading.change == *change) else {
+    let Some(reading) = model.activity.forecast.take_if(|reading| reading.change == *change) else {
         return false;
     };
     if must_be_read && let Some(form) = model.form_mut() {
         form.unread_since = now;
     }
-    model.cluster.private.forecast = Some(Reading { result: Some((forecast, now)), is_pending: false, ..reading });
+    model.activity.forecast = Some(Reading { result: Some((forecast, now)), is_pending: false, ..reading });
     true
 }

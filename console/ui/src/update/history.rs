@@ -61,7 +61,7 @@ pub(super) fn record(model: &mut Model, msg: Msg) {
     let kind = newest.map(|entry| entry.kind).filter(|kind| !matches!(kind, Kind::Log | Kind::Console));
     // Events of the opening snapshot happened before the console connected.
     if !model.cluster.is_loading_snapshot && (kind.is_some() || is_leader_change) {
-        history.store_step(Step { seq, at: model.now, kind: kind.unwrap_or(Kind::Raft), is_leader_change });
+        history.store_step(Step { seq, at: model.cluster.now, kind: kind.unwrap_or(Kind::Raft), is_leader_change });
     }
     model.history = history;
 }
@@ -71,10 +71,12 @@ fn copy_for_history(model: &mut Model) -> Model {
     let past = model.past.take();
     let loaded = model.loaded_segment.take();
     let private = std::mem::take(&mut model.cluster.private);
+    let activity = std::mem::take(&mut model.activity);
     let mut copy = model.clone();
     model.past = past;
     model.loaded_segment = loaded;
     model.cluster.private = private;
+    model.activity = activity;
     copy.cluster.resources.forget_confidential();
     copy.place.trail.clear();
     copy
@@ -162,14 +164,14 @@ fn seek_earlier(model: &mut Model, leaders: bool) -> Vec<Effect> {
         };
         return report(model, text);
     }
-    let start = shown_history(model).started_at().unwrap_or(model.now);
+    let start = shown_history(model).started_at().unwrap_or(model.cluster.now);
     seek(model, SeekTo::Before(start), leaders)
 }
 
 /// Looks for a step after the history on display. After the last one comes the present.
 fn seek_later(model: &mut Model, leaders: bool) -> Vec<Effect> {
     let Some(loaded) = &model.loaded_segment else { return return_to_present(model) };
-    let end = loaded.history.ended_at().unwrap_or(model.now);
+    let end = loaded.history.ended_at().unwrap_or(model.cluster.now);
     let live_start = if model.setup.recording == Recording::Replay { None } else { model.history.started_at() };
     match loaded.next {
         Some(next) if live_start.is_none_or(|start| next < start) => seek(model, SeekTo::After(end), leaders),
@@ -263,11 +265,12 @@ fn show(model: &mut Model, playhead: Playhead) -> Vec<Effect> {
     };
     let mut past = from.clone();
     past.playhead = Some(playhead);
-    let mut refreshed = past.now;
+    past.cluster.is_past = true;
+    let mut refreshed = past.cluster.now;
     for msg in msgs {
         advance(&mut past, msg.clone(), &mut refreshed);
     }
-    past.now = playhead.at;
+    past.cluster.now = playhead.at;
     past.cluster.event_log.add_changes(model.cluster.private.changes.until(playhead.at));
     copy_view(&mut past, model.shown());
     model.past = Some(Box::new(past));
@@ -278,8 +281,8 @@ fn show(model: &mut Model, playhead: Playhead) -> Vec<Effect> {
 /// live, because the timeline is built from it.
 fn advance(past: &mut Model, msg: Msg, refreshed: &mut WallTime) {
     super::apply(past, msg);
-    if past.now.micros_since(*refreshed) >= 1_000_000 {
-        *refreshed = past.now;
+    if past.cluster.now.micros_since(*refreshed) >= 1_000_000 {
+        *refreshed = past.cluster.now;
         super::refresh_derived(past);
     }
 }
@@ -312,7 +315,7 @@ pub(super) fn play(model: &mut Model, elapsed_us: u64) -> Vec<Effect> {
     let played = elapsed_us.min(PLAYED_US_MAX) * u64::from(playhead.speed);
     let until = WallTime::from_micros(playhead.at.micros().saturating_add(i64::try_from(played).unwrap_or(i64::MAX)));
     let Some(mut past) = model.past.take() else { return Vec::new() };
-    let mut refreshed = past.now;
+    let mut refreshed = past.cluster.now;
     let mut is_over = true;
     for (seq, msg) in shown_history(model).after(playhead.seq) {
         if msg.at().is_some_and(|at| at > until) {
@@ -322,7 +325,7 @@ pub(super) fn play(model: &mut Model, elapsed_us: u64) -> Vec<Effect> {
         playhead.seq = seq;
         advance(&mut past, msg.clone(), &mut refreshed);
     }
-    (past.now, playhead.at) = (until, until);
+    (past.cluster.now, playhead.at) = (until, until);
     past.playhead = Some(playhead);
     past.dirty = true;
     model.past = Some(past);
@@ -334,7 +337,7 @@ pub(super) fn play(model: &mut Model, elapsed_us: u64) -> Vec<Effect> {
 /// the recording, the console's own history or the present; at the end of a replay it stops.
 fn played_out(model: &mut Model, at: WallTime) -> Vec<Effect> {
     let Some(loaded) = &model.loaded_segment else {
-        return if at >= model.now { return_to_present(model) } else { Vec::new() };
+        return if at >= model.cluster.now { return_to_present(model) } else { Vec::new() };
     };
     let is_replay = model.setup.recording == Recording::Replay;
     let live_start = if is_replay { None } else { model.history.started_at() };
@@ -364,8 +367,9 @@ fn freeze(model: &mut Model) -> Vec<Effect> {
     let history = std::mem::take(&mut model.history);
     let mut frozen = model.clone();
     model.history = history;
-    let seq = model.history.seq_at(model.now).unwrap_or(0);
-    frozen.playhead = Some(Playhead { at: model.now, back: 0, seq, is_recorded: false, speed: 0 });
+    let seq = model.history.seq_at(model.cluster.now).unwrap_or(0);
+    frozen.cluster.is_past = true;
+    frozen.playhead = Some(Playhead { at: model.cluster.now, back: 0, seq, is_recorded: false, speed: 0 });
     model.past = Some(Box::new(frozen));
     report(model, t!("frozen: space or \\ resumes"))
 }
@@ -379,7 +383,7 @@ fn return_to_present(model: &mut Model) -> Vec<Effect> {
 }
 
 fn report(model: &mut Model, text: &str) -> Vec<Effect> {
-    let message = Some(StatusMessage { at: model.shown().now, mark: Mark::Unknown, text: text.to_owned() });
+    let message = Some(StatusMessage { at: model.shown().cluster.now, mark: Mark::Unknown, text: text.to_owned() });
     match &mut model.past {
         Some(past) => past.place.status_message = message,
         None => model.place.status_message = message,
@@ -392,7 +396,7 @@ fn copy_view(to: &mut Model, from: &Model) {
     (to.width, to.height) = (from.width, from.height);
     to.setup = from.setup.clone();
     to.place = Place { status_message: None, ..from.place.clone() };
-    to.cluster.private.dialog = None;
+    to.activity.dialog = None;
     if to.place.overlay == Overlay::Dialog {
         to.place.overlay = Overlay::None;
     }

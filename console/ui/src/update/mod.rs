@@ -40,7 +40,9 @@ use shared_time::WallTime;
 use crate::connection::AgentId;
 use crate::model::place::StatusMessage;
 use crate::model::{Model, Recording};
+use crate::msg::Screen;
 use crate::msg::{Action, Effect, Msg, PaletteKey, TimeStep};
+use crate::polled::Polled;
 use crate::subjects::doctor;
 use crate::subjects::elections::election_cause;
 use crate::subjects::events::{log_entries, past_events};
@@ -56,7 +58,7 @@ pub fn update(model: &mut Model, msg: Msg) -> Vec<Effect> {
 }
 
 fn dispatch(model: &mut Model, msg: Msg) -> Vec<Effect> {
-    let success = if matches!(msg, Msg::Action(_)) { model.cluster.private.success.take() } else { None };
+    let success = if matches!(msg, Msg::Action(_)) { model.activity.success.take() } else { None };
     match msg {
         Msg::Action(Action::Back) if let Some(result) = &success => {
             success::repeat(model, result);
@@ -92,7 +94,7 @@ fn dispatch(model: &mut Model, msg: Msg) -> Vec<Effect> {
             None => action::apply(model, action),
         },
         Msg::ConfigurationFault { at, text } => {
-            log_entries::console(model, at, Mark::Warning, text.clone());
+            log_entries::console(&mut model.cluster, at, Mark::Warning, text.clone());
             model.place.status_message = Some(StatusMessage { at, mark: Mark::Warning, text });
             model.dirty = true;
             Vec::new()
@@ -100,7 +102,7 @@ fn dispatch(model: &mut Model, msg: Msg) -> Vec<Effect> {
         Msg::Unbound { text } => {
             model.dirty = true;
             let model = model.shown_mut();
-            model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Unknown, text });
+            model.place.status_message = Some(StatusMessage { at: model.cluster.now, mark: Mark::Unknown, text });
             Vec::new()
         }
         Msg::Burst(action) => paste::burst(model, action),
@@ -115,7 +117,7 @@ fn dispatch(model: &mut Model, msg: Msg) -> Vec<Effect> {
         }
         msg => {
             history::record(model, msg);
-            past_events::add_to_log(model);
+            model.dirty |= past_events::add_to_log(&mut model.cluster);
             Vec::new()
         }
     }
@@ -138,7 +140,7 @@ fn back(model: &mut Model, action: Action) -> Vec<Effect> {
     }
     let text = t!("this is the top level: q closes the console").to_owned();
     let model = model.shown_mut();
-    model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Unknown, text });
+    model.place.status_message = Some(StatusMessage { at: model.cluster.now, mark: Mark::Unknown, text });
     Vec::new()
 }
 
@@ -156,34 +158,38 @@ fn apply(model: &mut Model, msg: Msg) {
         | Msg::Unbound { .. }
         | Msg::ConfigurationFault { .. }
         | Msg::Resize { .. } => true,
-        Msg::Connection { agent, at, state } => connection::state_changed(model, agent, at, state),
-        Msg::Route { agent, route, .. } => connection::route_found(model, agent, route),
+        Msg::Connection { agent, at, state } => connection::state_changed(&mut model.cluster, agent, at, state),
+        Msg::Route { agent, route, .. } => connection::route_found(&mut model.cluster, agent, route),
         Msg::Authorized { agent, can_write } => permissions::authorized(model, agent, can_write),
         Msg::PortClosed { agent } => task::port_closed(model, agent),
         Msg::Allocations { agent, count } => task::allocations(model, agent, count),
-        Msg::Contact { agent, at, rtt_us } => connection::contact(model, agent, at, rtt_us),
+        Msg::Contact { agent, at, rtt_us } => connection::contact(&mut model.cluster, agent, at, rtt_us),
         Msg::Event { agent, at, event } => {
             if is_from_active_agent(model, agent, at) {
-                event::event(model, agent, at, *event)
+                event::event(&mut model.cluster, agent, at, *event)
             } else {
-                event::other_agent_event(model, agent, at, *event)
+                event::other_agent_event(&mut model.cluster, agent, at, *event)
             }
         }
-        Msg::Frame { agent, at, frame } => is_from_active_agent(model, agent, at) && event::frame(model, at, frame),
+        Msg::Frame { agent, at, frame } => {
+            is_from_active_agent(model, agent, at) && event::frame(&mut model.cluster, at, frame)
+        }
         Msg::Polled { agent, at, polled } => {
-            if is_from_active_agent(model, agent, at) {
-                polled::polled(model, agent, at, polled)
+            let is_out_of_sight = matches!(polled, Polled::View(_)) && model.place.screen != Screen::Network;
+            let has_changed = if is_from_active_agent(model, agent, at) {
+                polled::polled(&mut model.cluster, agent, at, polled)
             } else {
-                polled::other_agent_polled(model, agent, at, polled)
-            }
+                polled::other_agent_polled(&mut model.cluster, agent, at, polled)
+            };
+            has_changed && !is_out_of_sight
         }
         Msg::PollFailed { agent, at, source, error } => {
-            is_from_active_agent(model, agent, at) && polled::poll_failed(model, at, source, error)
+            is_from_active_agent(model, agent, at) && polled::poll_failed(&mut model.cluster, at, source, error)
         }
         Msg::Answered { id, at, took_us, response } => operation::answered(model, id, at, took_us, &response),
         Msg::DemoDone { at, node, result, faults } => dialog::demo_done(model, at, &node, result, faults),
         Msg::Discovered { at, with_token, servers } => discovery::found(model, at, with_token, servers),
-        Msg::PublicStatus { at, statuses } => public_status::answered(model, at, &statuses),
+        Msg::PublicStatus { at, statuses } => public_status::answered(&mut model.cluster, at, &statuses),
         Msg::RaftPorts { at, open, closed } => discovery::probed(model, at, open, closed),
         Msg::Examined { at, diagnosis } => doctor::update::examined(model, at, diagnosis),
         Msg::Plan { at, event } => plan::update::event(model, at, event),
@@ -203,23 +209,23 @@ fn apply(model: &mut Model, msg: Msg) {
             true
         }
         Msg::Probed { at, addresses, ports } => {
-            model.now = model.now.max(at);
+            model.cluster.now = model.cluster.now.max(at);
             dialog::probed(model, &addresses, ports)
         }
         Msg::Reached { at, target, result } => reach::reached(model, at, &target, result),
     };
     let leader = model.cluster.raft.leader.clone();
-    leadership::settle(model);
+    leadership::settle(&mut model.cluster);
     model.dirty |= model.cluster.raft.leader != leader;
     if !is_only_time || model.cluster.raft.leader != leader {
         model.cluster.attention.gathered_in = None;
     }
-    election_cause::update(model);
+    election_cause::update(&mut model.cluster);
 }
 
 /// Records contact with an agent. Returns whether it is the active one, whose data is on screen.
 fn is_from_active_agent(model: &mut Model, agent: AgentId, at: WallTime) -> bool {
-    model.now = model.now.max(at);
+    model.cluster.now = model.cluster.now.max(at);
     if let Some(agent) = model.cluster.agent_mut(agent) {
         agent.last_contact = Some(at);
     }
@@ -229,11 +235,11 @@ fn is_from_active_agent(model: &mut Model, agent: AgentId, at: WallTime) -> bool
 /// Returns whether the displayed clock changed. Nothing on screen changes more often.
 fn tick(model: &mut Model, now: WallTime) -> bool {
     let before = model.second();
-    model.now = now;
+    model.cluster.now = now;
     model.cluster.raft.sample(now);
     if model.cluster.is_live() {
         model.cluster.raft.contacts.sample(now, server::longest_contact_ms(&model.cluster.servers));
     }
-    event::apply_other_agents_events(model, now);
+    event::apply_other_agents_events(&mut model.cluster, now);
     before != model.second()
 }

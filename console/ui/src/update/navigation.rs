@@ -18,7 +18,7 @@ const TRAIL_MAX: usize = 256;
 pub(crate) fn show_screen(model: &mut Model, screen: Screen) {
     model.place.screen = screen;
     ObjectKind::on(screen).for_each(|kind| (kind.pane.opened)(model));
-    model.cluster.private.dialog = None;
+    model.activity.dialog = None;
     model.place.overlay = Overlay::None;
     model.place.zoomed = false;
     model.place.trail.clear();
@@ -115,7 +115,8 @@ pub(super) fn arrive(model: &mut Model) {
 }
 
 fn warn(model: &mut Model, text: &str) {
-    model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Warning, text: text.to_owned() });
+    model.place.status_message =
+        Some(StatusMessage { at: model.cluster.now, mark: Mark::Warning, text: text.to_owned() });
 }
 
 /// Handles `enter`.

@@ -24,7 +24,7 @@ use crate::subjects::keys;
 pub(super) fn begin(model: &mut Model, action: &AnyAction, delivery: &Delivery, request: &ChangeRequest) -> Effect {
     let mut operation = unsent(model, action, request);
     let effect = send(model, &mut operation, delivery);
-    model.cluster.operations.begin(operation);
+    model.begin_operation(operation);
     effect
 }
 
@@ -32,12 +32,12 @@ pub(super) fn begin(model: &mut Model, action: &AnyAction, delivery: &Delivery, 
 pub(super) fn unsent(model: &Model, action: &AnyAction, request: &ChangeRequest) -> Operation {
     let name = if let ChangeRequest::Join { address, .. } = request { address } else { action.get().subject() };
     Operation {
-        id: model.cluster.operations.next_id(),
+        id: model.operations.next_id(),
         action: action.clone(),
         subject: name.to_owned(),
         request: request.clone(),
         agent_address: String::new(),
-        started: model.now,
+        started: model.cluster.now,
         accepted: None,
         steps: Vec::new(),
         finished: None,
@@ -48,17 +48,17 @@ pub(super) fn unsent(model: &Model, action: &AnyAction, request: &ChangeRequest)
 pub(super) fn send(model: &Model, operation: &mut Operation, delivery: &Delivery) -> Effect {
     let address = delivery.to.address.clone().unwrap_or_else(|| agent_address(model).to_owned());
     let request = operation.request.clone();
-    operation.step(model.now, Mark::Quiet, t!("sent to {address}", address));
+    operation.step(model.cluster.now, Mark::Quiet, t!("sent to {address}", address));
     operation.agent_address = address;
-    operation.started = model.now;
+    operation.started = model.cluster.now;
     Effect::Send { id: operation.id, to: delivery.to.clone(), node: delivery.node.clone(), request }
 }
 
 /// Handles the response to a change request, or its absence.
 pub(super) fn answered(model: &mut Model, id: u64, at: WallTime, took_us: u64, response: &Response) -> bool {
-    model.now = model.now.max(at);
+    model.cluster.now = model.cluster.now.max(at);
     let took = format::rtt(took_us);
-    let Some(operation) = model.cluster.operations.find_mut(id) else { return false };
+    let Some(operation) = model.operations.find_mut(id) else { return false };
     let line = operation.request.line();
     let address = operation.agent_address.clone();
     let conflict = keys::actions::conflict(&operation.request, response);
@@ -106,9 +106,9 @@ fn entry(at: WallTime, mark: Mark, text: String) -> NewEntry {
 
 /// Updates all unfinished operations from the current state.
 pub(super) fn advance(model: &mut Model) {
-    let open: Vec<u64> = model.cluster.operations.open().collect();
+    let open: Vec<u64> = model.operations.open().collect();
     for id in open {
-        let Some(mut operation) = model.cluster.operations.find(id).cloned() else { continue };
+        let Some(mut operation) = model.operations.find(id).cloned() else { continue };
         let mut action = operation.action.clone();
         action.get_mut().follow(model, &mut operation);
         operation.action = action;
@@ -117,7 +117,7 @@ pub(super) fn advance(model: &mut Model) {
         {
             model.cluster.event_log.push(result);
         }
-        if let Some(kept) = model.cluster.operations.find_mut(id) {
+        if let Some(kept) = model.operations.find_mut(id) {
             *kept = operation;
         }
     }

@@ -21,7 +21,7 @@ pub(super) fn paste(model: &mut Model, text: &str) -> Vec<Effect> {
     if text.is_empty() || model.layout() == Layout::Tiny {
         return Vec::new();
     }
-    if model.cluster.private.dialog.is_some() {
+    if model.activity.dialog.is_some() {
         return dialog::paste(model, &text);
     }
     if model.place.overlay == Overlay::Palette {

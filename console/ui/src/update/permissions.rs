@@ -9,7 +9,7 @@ const PERIOD_US: u64 = 60_000_000;
 
 /// The request for the token's permissions, if one is due. Verbs without a screen never send it.
 pub fn request(model: &mut Model) -> Option<Effect> {
-    let now = model.now;
+    let now = model.cluster.now;
     let is_due = model.cluster.agent()?.authorized_at.is_none_or(|at| now.micros_since(at) >= PERIOD_US);
     if !is_due || model.setup.read_only || !model.cluster.is_live() || !model.cluster.members.known {
         return None;

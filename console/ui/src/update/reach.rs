@@ -162,7 +162,7 @@ pub(super) fn due_save(model: &mut Model) -> Option<Effect> {
 
 /// Stores the result of a search, unless the node or its ways have changed since.
 pub(super) fn reached(model: &mut Model, at: WallTime, target: &NodeAgent, result: Reached) -> bool {
-    model.now = model.now.max(at);
+    model.cluster.now = model.cluster.now.max(at);
     let offered = offer(model);
     let mut is_typed = false;
     dialog::with_agents(model, |agent, model| {
@@ -172,7 +172,7 @@ pub(super) fn reached(model: &mut Model, at: WallTime, target: &NodeAgent, resul
         }
     });
     let has_new_offer = offer(model).is_some_and(|offer| Some(offer) != offered);
-    let now = model.now;
+    let now = model.cluster.now;
     if let Some(form) = model.form_mut() {
         form.follow_typed_words(form.focus);
         if has_new_offer {

@@ -23,7 +23,7 @@ pub(super) fn begin(
     actions: &[AnyAction],
     given: &Confirmation,
 ) -> Option<Effect> {
-    let first = model.cluster.operations.next_id();
+    let first = model.operations.next_id();
     let mut consent = Consent {
         datacenter: model.cluster.datacenter.clone(),
         may_lose_quorum: given.loses_quorum(),
@@ -35,21 +35,21 @@ pub(super) fn begin(
     for action in actions {
         let Plan::Send(delivery) = action.get().plan(model)? else { return None };
         let operation = operation::unsent(model, action, delivery.requests.first()?);
-        model.cluster.operations.begin(Operation { queued: Some(consent.clone()), ..operation });
+        model.begin_operation(Operation { queued: Some(consent.clone()), ..operation });
     }
     send(model, first)
 }
 
 /// Sends or gives up the operations whose turn has come.
 pub(super) fn advance(model: &mut Model) -> Vec<Effect> {
-    let queued: Vec<u64> = model.cluster.operations.iter().filter(|it| it.queued.is_some()).map(|it| it.id).collect();
+    let queued: Vec<u64> = model.operations.iter().filter(|it| it.queued.is_some()).map(|it| it.id).collect();
     queued.into_iter().filter_map(|id| take_turn(model, id)).collect()
 }
 
 /// The change that the next queued operation of a batch would make, once the operation before it has ended. A new
 /// forecast of that change is read before it is sent.
 pub(super) fn next_change(model: &Model) -> Option<Change> {
-    let operations = &model.cluster.operations;
+    let operations = &model.operations;
     let mut pairs = operations.iter().zip(operations.iter().skip(1));
     let (_, next) = pairs.find(|(before, next)| before.finished.is_some() && next.queued.is_some())?;
     next.action.get().change(model)
@@ -58,7 +58,7 @@ pub(super) fn next_change(model: &Model) -> Option<Change> {
 /// Whether the operation's effect on services is still within what the operator has confirmed; `None` while that effect
 /// is being read.
 fn is_effect_confirmed(model: &Model, id: u64) -> Option<bool> {
-    let operation = model.cluster.operations.find(id)?;
+    let operation = model.operations.find(id)?;
     let consent = operation.queued.as_ref()?;
     let Some(change) = operation.action.get().change(model) else { return Some(true) };
     Some(matches!(model.forecast_of(&change)?, Forecast::Services(impact) if consent.covers(impact)))
@@ -69,14 +69,14 @@ pub(super) fn stop(model: &mut Model, ids: Range<u64>) {
 }
 
 fn take_turn(model: &mut Model, id: u64) -> Option<Effect> {
-    let before = model.cluster.operations.find(id.checked_sub(1)?);
+    let before = model.operations.find(id.checked_sub(1)?);
     if before.is_some_and(|before| before.finished.is_none()) {
         return None;
     }
     let has_succeeded = before.and_then(Operation::last).is_some_and(|step| step.mark == Mark::Good);
     // Go on only shortly after the previous change, since the console may have been suspended or in another datacenter
     // meanwhile.
-    let is_recent = before.is_some_and(|before| model.now.micros_since(before.started) <= FOLLOW_US);
+    let is_recent = before.is_some_and(|before| model.cluster.now.micros_since(before.started) <= FOLLOW_US);
     if !has_succeeded {
         give_up(model, id, t!("the change before it has not succeeded"));
     } else if !is_recent {
@@ -90,7 +90,7 @@ fn take_turn(model: &mut Model, id: u64) -> Option<Effect> {
 }
 
 fn send(model: &mut Model, id: u64) -> Option<Effect> {
-    let mut operation = model.cluster.operations.find(id)?.clone();
+    let mut operation = model.operations.find(id)?.clone();
     let consent = operation.queued.take()?;
     if let Some(why) = objection(model, &operation.action, &consent) {
         give_up(model, id, &why);
@@ -100,7 +100,7 @@ fn send(model: &mut Model, id: u64) -> Option<Effect> {
     operation.request = delivery.requests.pop()?;
     operation.action.get_mut().begin(model);
     let effect = operation::send(model, &mut operation, &delivery);
-    *model.cluster.operations.find_mut(id)? = operation;
+    *model.operations.find_mut(id)? = operation;
     Some(effect)
 }
 
@@ -116,8 +116,8 @@ fn objection(model: &Model, action: &AnyAction, consent: &Consent) -> Option<Str
 }
 
 fn give_up(model: &mut Model, id: u64, why: &str) {
-    let at = model.now;
-    let Some(operation) = model.cluster.operations.find_mut(id).filter(|it| it.queued.is_some()) else { return };
+    let at = model.cluster.now;
+    let Some(operation) = model.operations.find_mut(id).filter(|it| it.queued.is_some()) else { return };
     let mark = Mark::Warning;
     let result = t!("not sent: {why}", why);
     let text = format!("{}: {result}", operation.title());

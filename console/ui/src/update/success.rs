@@ -20,28 +20,28 @@ const STATUS_INDENT: usize = 4;
 pub(super) fn close_dialog(model: &mut Model) {
     let Some(text) = result(model) else { return };
     dialog::set(model, None);
-    model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Good, text: text.clone() });
-    model.cluster.private.success = Some(text);
+    model.place.status_message = Some(StatusMessage { at: model.cluster.now, mark: Mark::Good, text: text.clone() });
+    model.activity.success = Some(text);
     model.dirty = true;
 }
 
 /// Shows the result again, in answer to the key that was meant to close the dialog.
 pub(super) fn repeat(model: &mut Model, result: &str) {
     let text = t!("finished: {result}", result);
-    model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Good, text });
+    model.place.status_message = Some(StatusMessage { at: model.cluster.now, mark: Mark::Good, text });
     model.dirty = true;
 }
 
 fn result(model: &Model) -> Option<String> {
     let fits = |text: &String| text_width::of(text) + STATUS_INDENT <= usize::from(model.width);
-    match model.cluster.private.dialog.as_ref()? {
+    match model.activity.dialog.as_ref()? {
         Dialog::Sent(ids) if ids.end - ids.start == 1 => {
-            let operation = model.cluster.operations.find(ids.start)?;
+            let operation = model.operations.find(ids.start)?;
             let text = result_of_operation(operation)?;
             [format!("{}: {text}", operation.title()), text.to_owned()].into_iter().find(fits)
         }
         Dialog::Running(dialog) if dialog.secret.is_none() && dialog.offered.is_none() => {
-            result_of_task(model.cluster.private.task.as_ref()?).map(str::to_owned).filter(fits)
+            result_of_task(model.activity.task.as_ref()?).map(str::to_owned).filter(fits)
         }
         _ => None,
     }

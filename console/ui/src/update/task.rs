@@ -19,7 +19,7 @@ use crate::subjects::events::state::{Kind, NewEntry};
 
 /// Starts a rolling restart. It has no first job, because [`advance`] checks the cluster first.
 pub(super) fn restart(model: &mut Model, rollout: Rollout) -> Vec<Effect> {
-    if let Some(run) = &mut model.cluster.private.task {
+    if let Some(run) = &mut model.activity.task {
         run.rollout = Some(rollout);
     }
     Vec::new()
@@ -42,14 +42,14 @@ pub(crate) fn agent_with_token(model: &Model) -> AgentId {
 }
 
 pub(crate) fn set_state(model: &mut Model, state: TaskState) {
-    if let Some(run) = &mut model.cluster.private.task {
+    if let Some(run) = &mut model.activity.task {
         run.state = state;
     }
 }
 
 fn step(model: &mut Model, mark: Mark, text: String) {
-    let at = model.now;
-    let Some(run) = &mut model.cluster.private.task else { return };
+    let at = model.cluster.now;
+    let Some(run) = &mut model.activity.task else { return };
     let level = if matches!(mark, Mark::Failed | Mark::Warning) { Level::Warn } else { Level::Info };
     if actions::definition(OperationKind::Task(run.task)).logs_steps {
         model.cluster.event_log.push(NewEntry {
@@ -67,16 +67,16 @@ fn step(model: &mut Model, mark: Mark, text: String) {
 
 fn end(model: &mut Model, has_failed: bool) {
     let remaining =
-        model.cluster.private.task.as_ref().and_then(|run| run.rollout.as_ref()).map(|it| it.remaining().join(" "));
+        model.activity.task.as_ref().and_then(|run| run.rollout.as_ref()).map(|it| it.remaining().join(" "));
     if let Some(remaining) = remaining.filter(|remaining| !remaining.is_empty()) {
         step(model, Mark::Warning, t!("stopped; not restarted: {remaining}", remaining));
     }
-    set_state(model, TaskState::Ended { at: model.now, has_failed });
+    set_state(model, TaskState::Ended { at: model.cluster.now, has_failed });
 }
 
 pub(crate) fn job_done(model: &mut Model, at: WallTime, outcome: Outcome) -> bool {
-    model.now = model.now.max(at);
-    let state = model.cluster.private.task.as_ref().map(|run| run.state.clone());
+    model.cluster.now = model.cluster.now.max(at);
+    let state = model.activity.task.as_ref().map(|run| run.state.clone());
     if state == Some(TaskState::Running(Job::QuorumCheck)) {
         let result = outcome.into_iter().next().map_or(QuorumCheck::Complete, |(_, why)| QuorumCheck::Incomplete(why));
         resume(model, |rollout| rollout.quorum_checked(result));
@@ -105,7 +105,7 @@ pub(crate) fn job_done(model: &mut Model, at: WallTime, outcome: Outcome) -> boo
 }
 
 pub(super) fn migration_event(model: &mut Model, at: WallTime, event: MigrationEvent) -> bool {
-    model.now = model.now.max(at);
+    model.cluster.now = model.cluster.now.max(at);
     match event {
         MigrationEvent::Step(mark, text) => step(model, mark, text),
         MigrationEvent::Planned => set_state(model, TaskState::Planned),
@@ -116,7 +116,7 @@ pub(super) fn migration_event(model: &mut Model, at: WallTime, event: MigrationE
 
 /// Gives the result of a step to the rolling restart, which then decides the next one.
 fn resume(model: &mut Model, apply: impl FnOnce(&mut Rollout)) {
-    if let Some(rollout) = model.cluster.private.task.as_mut().and_then(|run| run.rollout.as_mut()) {
+    if let Some(rollout) = model.activity.task.as_mut().and_then(|run| run.rollout.as_mut()) {
         apply(rollout);
     }
     set_state(model, TaskState::Waiting);
@@ -124,7 +124,7 @@ fn resume(model: &mut Model, apply: impl FnOnce(&mut Rollout)) {
 
 /// Continues the task after the operator has answered its question.
 pub fn proceed(model: &mut Model) -> Vec<Effect> {
-    match model.cluster.private.task.as_ref().map(|run| run.state.clone()) {
+    match model.activity.task.as_ref().map(|run| run.state.clone()) {
         Some(TaskState::Asking { job: Some(job), .. }) => return run(model, job),
         Some(TaskState::Asking { job: None, .. }) => resume(model, Rollout::restarted),
         Some(TaskState::Planned) => {
@@ -138,7 +138,7 @@ pub fn proceed(model: &mut Model) -> Vec<Effect> {
 
 /// Ends the task, at once or after the running job, which is not aborted because it may be in the middle of an upgrade.
 pub fn stop(model: &mut Model) -> Vec<Effect> {
-    let Some(run) = &mut model.cluster.private.task else { return Vec::new() };
+    let Some(run) = &mut model.activity.task else { return Vec::new() };
     run.is_stopping = true;
     match run.state {
         TaskState::Waiting | TaskState::Asking { .. } => {
@@ -154,7 +154,7 @@ pub fn stop(model: &mut Model) -> Vec<Effect> {
 
 /// Has the client watch the processes of HashiCorp's servers while a rolling restart runs, and stop when it ends.
 pub(super) fn watch_processes(model: &mut Model) -> Option<Effect> {
-    let is_rolling = model.cluster.private.task.as_ref().is_some_and(|run| run.rollout.is_some() && !run.has_ended());
+    let is_rolling = model.activity.task.as_ref().is_some_and(|run| run.rollout.is_some() && !run.has_ended());
     let wanted = if is_rolling { process::polled_agents(model) } else { Vec::new() };
     if wanted == model.cluster.process_watch {
         return None;
@@ -169,7 +169,7 @@ pub(super) fn watch_processes(model: &mut Model) -> Option<Effect> {
 pub(super) fn port_closed(model: &mut Model, agent: AgentId) -> bool {
     let is_own_port = model.cluster.agent_mut(agent).is_some_and(|agent| agent.route == Route::Direct);
     let node = model.cluster.node_of(agent).to_owned();
-    if is_own_port && let Some(rollout) = model.cluster.private.task.as_mut().and_then(|run| run.rollout.as_mut()) {
+    if is_own_port && let Some(rollout) = model.activity.task.as_mut().and_then(|run| run.rollout.as_mut()) {
         rollout.saw_stopped(&node);
     }
     false
@@ -181,19 +181,19 @@ pub(super) fn allocations(model: &mut Model, agent: AgentId, count: Option<u64>)
 
 /// Carries out the next move of a rolling restart, if one is waiting for the cluster.
 pub(super) fn advance(model: &mut Model) -> Vec<Effect> {
-    if let Some(mut run) = model.cluster.private.task.take() {
+    if let Some(mut run) = model.activity.task.take() {
         run.rollout.iter_mut().for_each(|rollout| rollout.observe(model));
-        model.cluster.private.task = Some(run);
+        model.activity.task = Some(run);
     }
-    if model.cluster.private.task.as_ref().is_some_and(|run| run.is_stopping) {
+    if model.activity.task.as_ref().is_some_and(|run| run.is_stopping) {
         stop(model);
     }
-    let waiting = model.cluster.private.task.as_ref().filter(|run| run.state == TaskState::Waiting);
+    let waiting = model.activity.task.as_ref().filter(|run| run.state == TaskState::Waiting);
     let Some(mut rollout) = waiting.and_then(|run| run.rollout.clone()) else { return Vec::new() };
     let next = rollout.next(model);
     let RestartOptions { command, limit_us, .. } = rollout.options.clone();
     let is_attached = rollout.is_attached;
-    let Some(task) = &mut model.cluster.private.task else { return Vec::new() };
+    let Some(task) = &mut model.activity.task else { return Vec::new() };
     task.rollout = Some(rollout);
     match next {
         Move::Wait(why) => {

@@ -73,8 +73,9 @@ pub fn ended(model: &mut Model, name: &str, result: Result<i32, impl Error>) {
         Ok(code) => (Mark::Warning, t!("{name} exited with status {code}", name, code)),
         Err(error) => (Mark::Failed, format!("{name}: {error}")),
     };
-    log_entries::console(model, model.now, mark, text.clone());
-    model.place.status_message = Some(StatusMessage { at: model.now, mark, text });
+    let now = model.cluster.now;
+    log_entries::console(&mut model.cluster, now, mark, text.clone());
+    model.place.status_message = Some(StatusMessage { at: now, mark, text });
 }
 
 /// Every column of the selected row, hidden ones too, and the place of the row.

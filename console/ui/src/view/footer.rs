@@ -61,13 +61,11 @@ pub(super) fn tour(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 /// The response to the last key, or the progress of the last operation.
 fn last_action(scene: Scene<'_>) -> Option<(Mark, String)> {
     let model = scene.model;
-    let is_fresh = |at: WallTime, us: u64| model.now.micros_since(at) < us;
+    let is_fresh = |at: WallTime, us: u64| model.cluster.now.micros_since(at) < us;
     if let Some(remark) = model.place.status_message.as_ref().filter(|remark| is_fresh(remark.at, REMARK_US)) {
         return Some((remark.mark, remark.text.clone()));
     }
-    if let Some(run) =
-        model.cluster.private.task.as_ref().filter(|run| !run.has_ended() && model.cluster.private.dialog.is_none())
-    {
+    if let Some(run) = model.activity.task.as_ref().filter(|run| !run.has_ended() && model.activity.dialog.is_none()) {
         let title = (actions::definition(OperationKind::Task(run.task)).name)();
         let name = commands::name(Action::OpenDialog(OperationKind::Task(run.task)));
         let progress = model.cluster.private.keys.application.as_ref().map(Application::progress);
@@ -75,22 +73,20 @@ fn last_action(scene: Scene<'_>) -> Option<(Mark, String)> {
         return Some((Mark::Candidate, t!("{title} is running, :{name} shows it: {last}", title, name, last)));
     }
     if let Some(last) = model
-        .cluster
-        .private
+        .activity
         .task
         .as_ref()
         .filter(|run| !matches!(run.task, Task::ExplainToken | Task::Datacenters))
         .and_then(|run| run.steps.last())
         .filter(|last| is_fresh(last.at, ENDED_US))
-        && model.cluster.operations.newest().is_none_or(|operation| operation.started < last.at)
+        && model.operations.newest().is_none_or(|operation| operation.started < last.at)
     {
         return Some((last.mark, last.text.clone()));
     }
-    let operation =
-        model.cluster.operations.newest().filter(|it| it.finished.is_none_or(|at| is_fresh(at, ENDED_US)))?;
+    let operation = model.operations.newest().filter(|it| it.finished.is_none_or(|at| is_fresh(at, ENDED_US)))?;
     let last = operation.last()?;
     let age = match operation.finished {
-        None => format!(", {}", format::age_whole(model.now.micros_since(operation.started))),
+        None => format!(", {}", format::age_whole(model.cluster.now.micros_since(operation.started))),
         Some(_) => String::new(),
     };
     Some((last.mark, format!("{}: {}{age}", operation.title(), last.translated())))
@@ -168,11 +164,11 @@ fn reach(model: &Model) -> Option<String> {
 /// After the failure, every screen says which data still update.
 fn standby(model: &Model) -> Option<&'static str> {
     let needs_token = model.cluster.has_access_control() && model.setup.discover != Discover::WithToken;
-    if public_status::is_only_source(model) {
+    if public_status::is_only_source(&model.cluster) {
         return Some(t!("Agent lost: only quorum and leader update. D sends other servers the token."));
     }
     let is_calm = model.cluster.is_live() && !model.cluster.raft.is_view_partial();
-    if model.place.screen != Screen::Overview || !is_calm || !public_status::lacks_standby(model) {
+    if model.place.screen != Screen::Overview || !is_calm || !public_status::lacks_standby(&model.cluster) {
         return None;
     }
     if !model.cluster.discovery.public_status.answering.as_ref()?.is_empty() {
@@ -187,10 +183,10 @@ fn standby(model: &Model) -> Option<&'static str> {
 /// Reports a member that is alive, but answers probes too late again and again.
 fn slow_member(scene: Scene<'_>) -> Option<String> {
     let model = scene.model;
-    let is_slow = |member: &&Member| member.refutations(model.now, FLAPPING_US) >= FLAPS;
+    let is_slow = |member: &&Member| member.refutations(model.cluster.now, FLAPPING_US) >= FLAPS;
     let member = model.cluster.members.lan().find(is_slow)?;
     let name = &member.state.name;
-    let count = member.refutations(model.now, FLAPPING_US);
+    let count = member.refutations(model.cluster.now, FLAPPING_US);
     let port = member.state.port;
     Some(t!(
         "{name} refuted {count} suspicions in 10 min: it is alive but slow; check its CPU and UDP port {port}",
@@ -232,7 +228,7 @@ fn modal_keys(scene: Scene<'_>) -> Option<Vec<Hint<'static>>> {
     let model = scene.model;
     let up = if scene.theme.is_ascii() { "up" } else { "↑" };
     Some(match model.place.overlay {
-        _ if model.cluster.private.dialog.is_some() => {
+        _ if model.activity.dialog.is_some() => {
             vec![("tab", t!("next")), ("enter", t!("select")), ("esc", t!("cancel"))]
         }
         Overlay::Palette => {

@@ -122,7 +122,7 @@ fn right(scene: Scene<'_>) -> Vec<Piece<'static>> {
     let faint = theme.part(Part::Faint);
     let Some(agent) = model.cluster.agent() else { return Vec::new() };
     let age = |since: Option<shared_time::WallTime>| {
-        since.map_or("?".to_owned(), |since| format::age_whole(model.now.micros_since(since)))
+        since.map_or("?".to_owned(), |since| format::age_whole(model.cluster.now.micros_since(since)))
     };
     if let Some(playhead) = model.playhead {
         return past(scene, playhead);
@@ -152,7 +152,7 @@ fn right(scene: Scene<'_>) -> Vec<Piece<'static>> {
         pieces.push(piece("  rtt ", faint));
         pieces.push(piece(format::rtt(rtt), text));
     }
-    pieces.push(piece(format!("  {}", format::clock(model.now, model.setup.utc_offset_s)), text));
+    pieces.push(piece(format!("  {}", format::clock(model.cluster.now, model.setup.utc_offset_s)), text));
     pieces
 }
 

@@ -111,7 +111,7 @@ fn verdict_pieces<'a>(scene: Scene<'a>, brevity: Brevity) -> Vec<Piece<'a>> {
         lost_voters: if needs_room { None } else { model.cluster.raft.lost_voters.as_ref() },
         here: model.cluster.agent_node(),
         advice: Some(advice),
-        now: model.now,
+        now: model.cluster.now,
         utc_offset_s: model.setup.utc_offset_s,
     };
     let line = verdict_line(facts, brevity.form());
@@ -121,7 +121,7 @@ fn verdict_pieces<'a>(scene: Scene<'a>, brevity: Brevity) -> Vec<Piece<'a>> {
     let style = theme.mark(line.mark);
     let mut pieces = vec![piece(theme.glyph(line.mark), style), piece(" ", text), piece(line.heading, style)];
     if let Some(since) = line.since {
-        pieces.push(piece(format!(" {}", format::age(model.now.micros_since(since))), text));
+        pieces.push(piece(format!(" {}", format::age(model.cluster.now.micros_since(since))), text));
     }
     for phrase in line.phrases {
         let join = match phrase.join {
@@ -204,7 +204,7 @@ pub(super) fn banner<'a>(scene: Scene<'a>, width: u16) -> Vec<Piece<'a>> {
     let mut short_retry = String::new();
     let (error, mut retry) = match &agent.connection {
         ConnectionState::Lost { error, attempt, retry_at } => {
-            let wait = retry_at.micros_since(model.now).div_ceil(1_000_000);
+            let wait = retry_at.micros_since(model.cluster.now).div_ceil(1_000_000);
             short_retry = t!("  retry in {wait}s", wait);
             (Some(error), t!("  retry {attempt} in {wait}s", attempt, wait))
         }
@@ -270,7 +270,7 @@ fn banner_head<'a>(scene: Scene<'a>, lost_at: Option<WallTime>, error: Option<&C
         piece(theme.glyph(Mark::Failed), theme.part(Part::Alarm)),
         piece(" ", text),
         piece(banner_word(error, model.cluster.has_data()), theme.part(Part::Alarm)),
-        piece(format!(" {}  ", format::age_whole(model.now.micros_since(lost_at))), text),
+        piece(format!(" {}  ", format::age_whole(model.cluster.now.micros_since(lost_at))), text),
     ]
 }
 

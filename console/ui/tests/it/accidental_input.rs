@@ -24,7 +24,7 @@ const TEXTS: [&str; 6] = [
 /// Types a text with `gap_ms` between the keys, and returns the effects.
 fn type_keys(model: &mut Model, text: &str, gap_ms: i64, message: fn(Action) -> Msg) -> Vec<Effect> {
     let mut effects = Vec::new();
-    let start_us = model.now.micros();
+    let start_us = model.cluster.now.micros();
     for (at, c) in (1..).zip(text.chars()) {
         let code = match c {
             '\n' | '\r' => KeyCode::Enter,
@@ -77,7 +77,7 @@ fn pasted_text_is_ignored_without_an_open_text_field() {
                 assert_shows(&mut scenario, &["paste ignored: no text field is open"]);
                 let after = &scenario.model;
                 assert_eq!(
-                    (after.place.screen, after.place.overlay, &after.cluster.private.dialog),
+                    (after.place.screen, after.place.overlay, &after.activity.dialog),
                     (before.place.screen, before.place.overlay, &None)
                 );
             }
@@ -95,7 +95,7 @@ fn burst_of_keys_changes_nothing() {
                 scenario.press(screen);
                 let effects = type_keys(&mut scenario.model, text, 0, Msg::Burst);
                 assert_eq!(external_effects(&effects), Vec::<&Effect>::new(), "{text:?} on {screen}");
-                assert_eq!(scenario.model.cluster.private.dialog, None, "{text:?} on {screen}");
+                assert_eq!(scenario.model.activity.dialog, None, "{text:?} on {screen}");
             }
         }
     }
@@ -199,7 +199,7 @@ fn node_maintenance_dialog_starts_on_cancel() {
     scenario.press("2 j j M");
     assert_shows(&mut scenario, &["into maintenance", "[ Cancel  esc ]"]);
     assert_eq!(scenario.press("enter"), []);
-    assert_eq!(scenario.model.cluster.private.dialog, None);
+    assert_eq!(scenario.model.activity.dialog, None);
 }
 
 #[test]

@@ -20,7 +20,7 @@ fn intentions_and_config_entries_of_later_versions_are_listed() {
         (&CONFIG_ENTRIES, entries, ["Config entries 2", "mesh", "service-defaults"]),
     ] {
         let mut scenario = fixture::catalog();
-        scenario.type_text(&format!(":{}", kind.name));
+        scenario.type_text(&format!(":{}", kind.name()));
         scenario.press("enter");
         scenario.polled(600_000, fixture::listed(kind, &rows));
         shows(&mut scenario, &texts);

@@ -87,7 +87,7 @@ fn sends(effects: &[Effect]) -> bool {
 /// Presses the keys with a pause before each. Returns the position of the key that sends the request.
 fn sending_key(scenario: &mut Scenario, keys: &str) -> Option<usize> {
     keys.split(' ').position(|key| {
-        scenario.tick((scenario.model.now.micros() - t(0).micros()) / 1_000 + 400);
+        scenario.tick((scenario.model.cluster.now.micros() - t(0).micros()) / 1_000 + 400);
         sends(&scenario.press(key))
     })
 }
@@ -204,7 +204,7 @@ fn written() -> Scenario {
     let effects = scenario.press("y");
     answered(&mut scenario, &effects, "true");
     assert_shows(&mut scenario, &["● write of config/web.json: written"]);
-    assert_eq!(scenario.model.cluster.private.dialog, None);
+    assert_eq!(scenario.model.activity.dialog, None);
     scenario
 }
 
@@ -259,7 +259,7 @@ fn token_in_use_is_refused_before_its_deletion_is_confirmed() {
     let refusal = "the servers do not delete the token in use";
     for keys in ["X", "m X"] {
         let mut scenario = opened(token(ACCESSOR), keys);
-        assert_eq!(scenario.model.cluster.private.dialog, None);
+        assert_eq!(scenario.model.activity.dialog, None);
         assert_shows(&mut scenario, &[refusal]);
     }
     let mut scenario = opened(token("another"), "X");

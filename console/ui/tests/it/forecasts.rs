@@ -225,7 +225,7 @@ fn marks_are_never_ignored() {
         let mut scenario = marked(&["srv-3", "db-1"]);
         scenario.press(key);
         assert_shows(&mut scenario, &[why]);
-        assert_eq!(scenario.model.cluster.private.dialog, None);
+        assert_eq!(scenario.model.activity.dialog, None);
     }
 }
 

@@ -229,7 +229,7 @@ fn unchanged_text_is_not_written() {
     scenario.press("e");
     scenario.send(Msg::Edited { at: t(62_000), result: Ok(None) });
     assert_shows(&mut scenario, &["the value is unchanged"]);
-    assert_eq!(scenario.model.cluster.private.dialog, None);
+    assert_eq!(scenario.model.activity.dialog, None);
     scenario.press("e");
     scenario.send(Msg::Edited { at: t(62_000), result: Err("there is no editor".into()) });
     assert_shows(&mut scenario, &["there is no editor"]);

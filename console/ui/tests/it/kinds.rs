@@ -8,6 +8,7 @@ use console_ui::kind::detail::Field;
 use console_ui::kind::object::ObjectRef;
 use console_ui::lookup::Lookup;
 use console_ui::model::screens::{INNER_SCREENS, SCREENS};
+use console_ui::msg::KindId;
 use console_ui::msg::{Msg, Screen};
 use console_ui::polled::Polled;
 use console_ui::subjects::access::auth_methods::AUTH_METHODS;
@@ -15,7 +16,6 @@ use console_ui::subjects::access::policies::POLICIES;
 use console_ui::subjects::access::sessions::SESSIONS;
 use console_ui::subjects::access::tokens::TOKENS;
 use console_ui::update::navigation;
-use console_ui::msg::KindId;
 use serde_json::json;
 
 #[test]

@@ -147,7 +147,7 @@ fn a_client_that_joined_just_before_the_console_connected_has_time_to_register()
     let joined = Event {
         id: EventId { boot: "ab12".into(), seq: 1 },
         origin: Origin { node: "srv-1".into(), boot: "ab12".into(), seq: 1 },
-        time: scenario.model.now,
+        time: scenario.model.cluster.now,
         node: "srv-1".into(),
         body: Body::Member(MemberEvent::Joined(fixture::member("db-1", "", "", MemberStatus::Alive).into())),
     };

@@ -3,13 +3,13 @@
 use console_fixture::{self as fixture, Scenario};
 use console_ui::lookup::Lookup;
 use console_ui::model::place::Overlay;
+use console_ui::msg::KindId;
 use console_ui::msg::{Action, Effect, Msg};
 use console_ui::polled::Polled;
 use console_ui::subjects::access::policies::POLICIES;
 use console_ui::subjects::access::tokens::TOKENS;
 use console_ui::subjects::checks::kind::CHECKS;
 use console_ui::subjects::members::kind::MEMBERS;
-use console_ui::msg::KindId;
 use serde_json::json;
 use shared_api::health::HealthCheck;
 use shared_api::kv::KvPair;

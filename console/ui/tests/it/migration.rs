@@ -29,9 +29,9 @@ fn a_stopped_migration_runs_until_it_is_undone() {
     let mut scenario = planned();
     assert!(scenario.press("y s").contains(&Effect::InterruptMigration));
     scenario.tick(62_000);
-    assert!(!scenario.model.cluster.private.task.as_ref().unwrap().has_ended());
+    assert!(!scenario.model.activity.task.as_ref().unwrap().has_ended());
     scenario.send(Msg::Migration { at: t(63_000), event: MigrationEvent::Ended { has_failed: true } });
-    assert!(scenario.model.cluster.private.task.as_ref().unwrap().has_ended());
+    assert!(scenario.model.activity.task.as_ref().unwrap().has_ended());
 }
 
 #[test]

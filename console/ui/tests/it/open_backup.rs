@@ -37,6 +37,6 @@ fn no_task_begins_without_a_cluster() {
     open_backup(&mut scenario.model, Arc::default());
     scenario.type_text(":snapshot");
     scenario.press("enter");
-    assert_eq!(scenario.model.cluster.private.dialog, None);
+    assert_eq!(scenario.model.activity.dialog, None);
     assert!(scenario.model.place.status_message.is_some_and(|it| it.text.starts_with("no cluster")));
 }

@@ -287,7 +287,7 @@ fn operation_that_does_not_apply_to_a_member_shows_the_reason() {
         ("k L", "srv-3 is failed: only a running agent can leave"),
     ] {
         assert_eq!(scenario.press(keys), []);
-        assert_eq!(scenario.model.cluster.private.dialog, None);
+        assert_eq!(scenario.model.activity.dialog, None);
         assert_shows(&mut scenario, &[reason]);
     }
 }
@@ -397,5 +397,5 @@ fn cancel_can_be_chosen_after_the_words_are_typed() {
     scenario.press("2 L");
     scenario.type_text("lose quorum");
     assert_eq!(scenario.press("backtab enter"), []);
-    assert!(scenario.model.cluster.private.dialog.is_none());
+    assert!(scenario.model.activity.dialog.is_none());
 }

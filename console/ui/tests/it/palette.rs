@@ -128,7 +128,7 @@ fn operation_without_a_selected_node_asks_for_one() {
     assert_eq!(scenario.model.place.palette.text, "force-leave ");
     assert_shows(&mut scenario, &["force-leave srv-3", "agent force-leave srv-3"]);
     scenario.press("enter");
-    assert!(scenario.model.cluster.private.dialog.is_some());
+    assert!(scenario.model.activity.dialog.is_some());
 }
 
 #[test]
@@ -171,7 +171,7 @@ fn unavailable_commands_say_why() {
     assert_hides(&mut scenario, &["X force"]);
     run(&mut scenario, "force-leave srv-3");
     assert_shows(&mut scenario, &["force-leave is off: this console is read-only"]);
-    assert_eq!(scenario.model.cluster.private.dialog, None);
+    assert_eq!(scenario.model.activity.dialog, None);
     let mut scenario = fixture::three();
     run(&mut scenario, "force-leave srv-1");
     assert_shows(&mut scenario, &["srv-1 is alive: force-leave is for failed members, use L"]);

@@ -1,6 +1,7 @@
 //! The figures, keys and columns that a pane shows, and those that it leaves out.
 
 use console_fixture::{self as fixture, assert_hides, assert_shows, t};
+use console_ui::msg::KindId;
 use console_ui::msg::Msg;
 use console_ui::polled::Polled;
 use console_ui::subjects::access::locks::LOCKS;
@@ -9,7 +10,6 @@ use console_ui::subjects::catalog::intentions::INTENTIONS;
 use console_ui::subjects::doctor::state::Diagnosis;
 use console_ui::subjects::metrics::state::Sample;
 use console_ui::update::update;
-use console_ui::msg::KindId;
 use serde_json::json;
 use shared_cluster::election::OutageDuration;
 use shared_cluster::wording::member_text;
@@ -56,7 +56,10 @@ fn sessions_have_a_column_of_locks_once_they_hold_keys() {
     assert_shows(&mut scenario, &["LOCKS", "jobs/a jobs/b"]);
     scenario.polled(182_000, fixture::listed(&SESSIONS, &json!([])));
     assert_hides(&mut scenario, &["jobs/a"]);
-    assert!(!scenario.model.cluster.catalog_watch.lists.contains(&KindId::Locks), "all keys are read without a session");
+    assert!(
+        !scenario.model.cluster.catalog_watch.lists.contains(&KindId::Locks),
+        "all keys are read without a session"
+    );
 }
 
 #[test]

@@ -115,7 +115,7 @@ fn transfer_target_can_be_chosen_or_left_to_the_leader() {
         assert_shows(&mut scenario, &[chosen]);
     }
     assert_eq!(scenario.press("tab enter"), [], "the focus is on Cancel");
-    assert!(scenario.model.cluster.private.dialog.is_none());
+    assert!(scenario.model.activity.dialog.is_none());
 }
 
 #[test]

@@ -69,7 +69,7 @@ fn play(seed: u64) {
     let mut scenario = CLUSTERS[rng.random_range(0..CLUSTERS.len())]();
     scenario.model.setup.demo = rng.random_bool(0.2);
     let (mut width, mut height) = SIZES[0];
-    let start = scenario.model.now.micros() / 1_000 - t(0).micros() / 1_000;
+    let start = scenario.model.cluster.now.micros() / 1_000 - t(0).micros() / 1_000;
     for at in 0..KEYS_PER_SEED {
         scenario.tick(start + at * 400);
         if rng.random_bool(0.02) {

@@ -55,7 +55,7 @@ impl Restart {
     }
 
     fn job(&self) -> Option<Job> {
-        match &self.scenario.model.cluster.private.task.as_ref()?.state {
+        match &self.scenario.model.activity.task.as_ref()?.state {
             TaskState::Running(job) => Some(job.clone()),
             _ => None,
         }

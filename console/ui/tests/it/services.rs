@@ -238,7 +238,7 @@ fn maintenance_is_enabled_and_disabled_at_the_nodes_own_agent() {
 fn maintenance_in_the_list_of_services_does_not_refer_to_an_earlier_node() {
     let mut scenario = fixture::catalog();
     scenario.press("4 j tab M esc esc M");
-    assert_eq!(scenario.model.cluster.private.dialog, None);
+    assert_eq!(scenario.model.activity.dialog, None);
     assert_shows(&mut scenario, &["no node or service instance is selected: press tab for the instances"]);
 }
 

@@ -92,8 +92,7 @@ impl DialogAction for Restart {
 impl Restart {
     /// Plans the rolling restart. One that has stopped earlier goes on with its remaining servers.
     fn rollout(&self, model: &Model) -> Result<Rollout, PlanError> {
-        let remaining =
-            model.cluster.private.task.as_ref().and_then(|run| run.rollout.as_ref()).map(Rollout::remaining);
+        let remaining = model.activity.task.as_ref().and_then(|run| run.rollout.as_ref()).map(Rollout::remaining);
         let command = Some(self.command.value().to_owned()).filter(|command| !command.is_empty());
         Rollout::plan(
             model,

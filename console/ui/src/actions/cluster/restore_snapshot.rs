@@ -145,7 +145,7 @@ impl DialogAction for RestoreSnapshot {
 
 impl SnapshotPreview {
     pub(crate) fn lines(&self, model: &Model) -> Vec<(Mark, String)> {
-        let time = self.time.map_or("?".to_owned(), |at| format::when(at, model.now, model.setup.utc_offset_s));
+        let time = self.time.map_or("?".to_owned(), |at| format::when(at, model.cluster.now, model.setup.utc_offset_s));
         let index = self.index;
         let servers = model.cluster.members.lan().filter_map(|member| ConsulServer::from_member(&member.state));
         let is_kept = servers.filter(ConsulServer::is_alive).any(|server| keeps_replaced_state(&server.member.tags));

@@ -11,14 +11,16 @@ use crate::kind::detail::{Detail, Field};
 use crate::kind::resource::Resource;
 use crate::kind::verb::ListVerb;
 use crate::kind::writable::Writable;
-use crate::msg::Screen;
 use crate::msg::KindId;
+use crate::msg::Screen;
 
 pub static BINDING_RULES: ObjectKind = ObjectKind {
     command: |_| Some(("acl binding-rule list", String::new())),
     writable: Some(Writable::of::<BindingRule>(ObjectType::BindingRule)),
     verb: Some(ListVerb::new("binding-rules", "list the binding rules of all auth methods")),
-    ..ObjectKind::of_resource::<BindingRule>(KindId::BindingRules, Screen::List(KindId::BindingRules), || t!("binding rules"))
+    ..ObjectKind::of_resource::<BindingRule>(KindId::BindingRules, Screen::List(KindId::BindingRules), || {
+        t!("binding rules")
+    })
 };
 
 impl Resource for BindingRule {

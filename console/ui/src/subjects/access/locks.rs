@@ -16,11 +16,12 @@ use crate::kind::detail::{Detail, Field};
 use crate::kind::json::JsonRequest;
 use crate::kind::resource::{self, Resource};
 use crate::model::Model;
+use crate::msg::KindId;
 use crate::msg::Screen;
 use crate::subjects::keys::kind::key_ref;
-use crate::msg::KindId;
 
-pub static LOCKS: ObjectKind = ObjectKind::of_resource::<Lock>(KindId::Locks, Screen::List(KindId::Locks), || t!("locked keys"));
+pub static LOCKS: ObjectKind =
+    ObjectKind::of_resource::<Lock>(KindId::Locks, Screen::List(KindId::Locks), || t!("locked keys"));
 
 /// A key without its value.
 #[derive(Debug, Default, Serialize, Deserialize)]

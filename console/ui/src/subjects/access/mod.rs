@@ -13,8 +13,8 @@ pub(crate) mod view;
 
 use crate::kind::ObjectKind;
 use crate::kind::resource::Resource;
-use crate::msg::Screen;
 use crate::msg::KindId;
+use crate::msg::Screen;
 
 /// The definition of a list on the Access screen.
 const fn definition<R: Resource>(id: KindId, words: fn() -> &'static str) -> ObjectKind {

@@ -7,7 +7,7 @@ use shared_api::session::Session;
 use shared_cluster::locks;
 use shared_i18n::t;
 
-use super::locks::{LOCKS, Lock, keys_of};
+use super::locks::{Lock, keys_of};
 use crate::keymap::KeySet;
 use crate::kind::ObjectKind;
 use crate::kind::column::{Column, Value};
@@ -17,10 +17,10 @@ use crate::kind::resource::{self, Resource};
 use crate::kind::verb::ListVerb;
 use crate::kind::writable::{Named, Writable, short_id};
 use crate::model::rollout::is_plain;
+use crate::msg::KindId;
 use crate::subjects::checks::kind::CHECKS;
 use crate::subjects::keys::kind::key_ref;
 use crate::subjects::members::kind::node_ref;
-use crate::msg::KindId;
 
 const LISTED: ObjectKind = super::definition::<Session>(KindId::Sessions, || t!("sessions and locks"));
 

@@ -16,12 +16,12 @@ use crate::kind::object::{ObjectRef, Scope};
 use crate::kind::pane::PaneSpec;
 use crate::model::Model;
 use crate::model::table_state::TableState;
+use crate::msg::KindId;
 use crate::msg::Screen;
 use crate::subjects::access::tokens::TOKENS;
 use crate::subjects::instances::kind::instance_ref;
 use crate::subjects::keys::kind::key_ref;
 use crate::subjects::members::kind::node_ref;
-use crate::msg::KindId;
 
 pub static ANSWER: ObjectKind = ObjectKind {
     is_confidential: true,

@@ -21,10 +21,10 @@ use crate::kind::verb::ListVerb;
 use crate::kind::writable::Writable;
 use crate::kind::{ObjectKind, Open};
 use crate::model::Model;
+use crate::msg::KindId;
 use crate::msg::Screen;
 use crate::subjects::instances::kind::{instance_json, instance_ref, metadata};
 use crate::update::navigation;
-use crate::msg::KindId;
 
 pub static ALL_INSTANCES: ObjectKind = ObjectKind {
     actions: &[KeySet::Maintenance, KeySet::Instances, KeySet::CatalogNodes],
@@ -41,7 +41,9 @@ pub static ALL_INSTANCES: ObjectKind = ObjectKind {
         chosen: |model| target::named_instances(model, &ALL_INSTANCES),
     }),
     verb: Some(ListVerb::new("instances", "list the instances of all services")),
-    ..ObjectKind::of_resource::<InstanceRow>(KindId::AllInstances, Screen::List(KindId::AllInstances), || t!("all instances"))
+    ..ObjectKind::of_resource::<InstanceRow>(KindId::AllInstances, Screen::List(KindId::AllInstances), || {
+        t!("all instances")
+    })
 };
 
 #[derive(Debug, Serialize, Deserialize)]

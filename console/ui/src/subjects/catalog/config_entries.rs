@@ -13,14 +13,16 @@ use crate::kind::json::JsonRequest;
 use crate::kind::resource::{self, Resource};
 use crate::kind::verb::ListVerb;
 use crate::kind::writable::Writable;
+use crate::msg::KindId;
 use crate::msg::Screen;
 use crate::subjects::services::kind::SERVICES;
-use crate::msg::KindId;
 
 pub static CONFIG_ENTRIES: ObjectKind = ObjectKind {
     verb: Some(ListVerb::new("config-entries", "list the config entries of a Consul cluster")),
     writable: Some(Writable::of::<ConfigEntry>(ObjectType::ConfigEntry)),
-    ..ObjectKind::of_resource::<ConfigEntry>(KindId::ConfigEntries, Screen::List(KindId::ConfigEntries), || t!("config entries"))
+    ..ObjectKind::of_resource::<ConfigEntry>(KindId::ConfigEntries, Screen::List(KindId::ConfigEntries), || {
+        t!("config entries")
+    })
 };
 
 #[derive(Debug, Default, Serialize, Deserialize)]

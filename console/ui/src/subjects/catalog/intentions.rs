@@ -13,9 +13,9 @@ use crate::kind::json::JsonRequest;
 use crate::kind::resource::{self, Resource};
 use crate::kind::verb::ListVerb;
 use crate::kind::writable::Writable;
+use crate::msg::KindId;
 use crate::msg::Screen;
 use crate::subjects::services::kind::SERVICES;
-use crate::msg::KindId;
 
 const IDENTITY: [&str; 7] = [
     "SourceName",

@@ -17,10 +17,10 @@ use crate::kind::resource::{self, Resource};
 use crate::kind::verb::ListVerb;
 use crate::kind::writable::Writable;
 use crate::model::Model;
+use crate::msg::KindId;
 use crate::msg::Screen;
 use crate::subjects::instances::kind::metadata;
 use crate::subjects::members::detail::CATALOG_NODE;
-use crate::msg::KindId;
 
 pub static CATALOG_NODES: ObjectKind = ObjectKind {
     detail_request: Some(CATALOG_NODE),

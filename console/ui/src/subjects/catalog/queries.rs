@@ -10,9 +10,9 @@ use crate::kind::detail::{Detail, Field};
 use crate::kind::resource::Resource;
 use crate::kind::verb::ListVerb;
 use crate::kind::writable::Writable;
+use crate::msg::KindId;
 use crate::msg::Screen;
 use crate::subjects::services::kind::SERVICES;
-use crate::msg::KindId;
 
 pub static QUERIES: ObjectKind = ObjectKind {
     verb: Some(ListVerb::new("queries", "list the prepared queries")),

@@ -162,7 +162,7 @@ pub(crate) fn detail(model: &Model, change: &Change) -> Detail {
         Kind::Token | Kind::Policy | Kind::Role => detail.push(Field::new("ID", &object.id)),
         Kind::Node | Kind::Key => {}
     }
-    let time = |at| format::when(at, model.now, model.setup.utc_offset_s);
+    let time = |at| format::when(at, model.cluster.now, model.setup.utc_offset_s);
     let time_label = if model.cluster.private.changes.is_compared() { t!("first seen") } else { t!("time") };
     detail.push(Field::new(time_label, time(change.time)));
     if change.count > 1 {

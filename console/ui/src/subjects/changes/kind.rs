@@ -10,9 +10,9 @@ use crate::kind::lists::Rows;
 use crate::kind::verb::ListVerb;
 use crate::model::Model;
 use crate::model::table_state::TableState;
+use crate::msg::KindId;
 use crate::msg::{Screen, Source};
 use crate::subjects::events::kind::EVENTS;
-use crate::msg::KindId;
 
 pub static CHANGES: ObjectKind = ObjectKind {
     sources: &[Source::List(KindId::Changes)],

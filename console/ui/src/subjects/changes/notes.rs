@@ -3,11 +3,10 @@
 use shared_i18n::t;
 use shared_text::format;
 
-use super::kind::CHANGES;
 use super::state::{Origin, Report, Subject};
 use crate::model::Model;
-use crate::msg::Source;
 use crate::msg::KindId;
+use crate::msg::Source;
 
 pub(crate) fn notes(model: &Model) -> Vec<String> {
     let mut notes = Vec::new();

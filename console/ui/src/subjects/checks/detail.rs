@@ -11,10 +11,10 @@ use super::state::{Check, CheckDefinition};
 use crate::kind::detail::{Detail, DetailRequest, Field, age_text};
 use crate::lookup::Lookup;
 use crate::model::Model;
+use crate::msg::KindId;
 use crate::subjects::instances::kind::instance_ref;
 use crate::subjects::instances::state::InstanceCheck;
 use crate::subjects::members::kind::node_ref;
-use crate::msg::KindId;
 
 /// How many lines of a check's output are shown in the details of another object, such as its instance.
 const EXCERPT_LINES: usize = 4;
@@ -119,7 +119,8 @@ fn status(model: &Model, node: &str, check: &InstanceCheck) -> Field {
         Some(Check { since: None, history, .. }) => t!("at least {age}", age = age_text(model, Some(history.start()))),
         known => age_text(model, known.and_then(|check| check.since)),
     };
-    let history = cells(known.into_iter().map(|check| &check.history), &model.cluster.checks.gaps, model.now).to_vec();
+    let history =
+        cells(known.into_iter().map(|check| &check.history), &model.cluster.checks.gaps, model.cluster.now).to_vec();
     let status = t!("{status} for {age}   last 10m", status = check.status, age);
     Field { history, ..Field::new(t!("status"), status).marked(wording::check_mark(&check.id, check.health)) }
 }

@@ -16,10 +16,10 @@ use crate::kind::object::Location;
 use crate::kind::pane::PaneSpec;
 use crate::model::Model;
 use crate::model::table_state::TableState;
+use crate::msg::KindId;
 use crate::msg::{Screen, Source};
 use crate::subjects::services::{self, layout};
 use crate::update::navigation;
-use crate::msg::KindId;
 
 pub static CHECKS: ObjectKind = ObjectKind {
     sources: &[Source::Checks],
@@ -74,7 +74,8 @@ impl Rows for CheckRows {
             .optional(),
         // The status word comes first: the glyph alone may be unclear.
         Column::<Check>::new("OUTPUT", &["output"], (10, 10), |model, row| {
-            let flaps = row.flaps(model.now).map_or(String::new(), |count| format!(", flapped {count}x in 10m"));
+            let flaps =
+                row.flaps(model.cluster.now).map_or(String::new(), |count| format!(", flapped {count}x in 10m"));
             format!("{}{flaps}{}", row.status, row.words()).into()
         })
         .searched()

@@ -10,9 +10,9 @@ use crate::kind::object::Location;
 use crate::kind::pane::PaneSpec;
 use crate::model::Model;
 use crate::model::list::scrolled;
+use crate::msg::KindId;
 use crate::msg::Screen;
 use crate::update::navigation;
-use crate::msg::KindId;
 
 const FIELDS: &[&str] =
     &["node", "datacenter", "role", "leader", "term", "commit", "last_log", "catalog_index", "members_alive"];

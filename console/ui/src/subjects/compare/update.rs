@@ -12,6 +12,7 @@ use super::kind::COMPARE;
 use super::state::{Reported, View};
 use crate::connection::{AgentId, ConnectionError};
 use crate::model::Model;
+use crate::model::cluster::Cluster;
 use crate::model::place::StatusMessage;
 use crate::msg::{DiscoveredServer, Effect, Screen};
 use crate::node_agent::{self, NodeAgent, Purpose, Reached};
@@ -44,7 +45,7 @@ pub(crate) fn search(model: &mut Model) -> Vec<Effect> {
     let Some(node) = model.cluster.compare.awaited.clone() else { return Vec::new() };
     let Some(host) = node_agent::host(model, &node) else { return Vec::new() };
     let text = t!("asking {node} at {host}", node, host);
-    model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Unknown, text });
+    model.place.status_message = Some(StatusMessage { at: model.cluster.now, mark: Mark::Unknown, text });
     vec![Effect::Reach(vec![NodeAgent::of(model, &node, Purpose::Read)])]
 }
 
@@ -57,12 +58,12 @@ pub(crate) fn reached(model: &mut Model, target: &NodeAgent, result: Reached) {
         Ok(address) => {
             let with_token = target.ways.iter().any(|way| way.address == address && way.is_accepted);
             let found = DiscoveredServer { node: target.node.clone(), address, error: None, proven_name: None };
-            discovery::found(model, model.now, with_token, vec![found]);
+            discovery::found(model, model.cluster.now, with_token, vec![found]);
         }
         Err(attempts) => {
             let texts: Vec<String> = attempts.iter().map(|it| it.error.text(&it.address, &target.node)).collect();
             model.place.status_message =
-                Some(StatusMessage { at: model.now, mark: Mark::Warning, text: texts.join("; ") });
+                Some(StatusMessage { at: model.cluster.now, mark: Mark::Warning, text: texts.join("; ") });
             model.cluster.compare.attempts = attempts;
         }
     }
@@ -126,23 +127,17 @@ pub(crate) fn watch(model: &mut Model) -> Vec<Effect> {
     vec![Effect::Compare(wanted)]
 }
 
-pub(crate) fn reported(
-    model: &mut Model,
-    agent: AgentId,
-    at: WallTime,
-    view: Result<AgentView, ConnectionError>,
-) -> bool {
-    let view = view.map(|view| simplify(model, view));
-    model.cluster.compare.views.insert(agent, Reported { at, view });
-    model.place.screen == Screen::Network
+pub(crate) fn reported(cluster: &mut Cluster, agent: AgentId, at: WallTime, view: Result<AgentView, ConnectionError>) {
+    let view = view.map(|view| simplify(cluster, view));
+    cluster.compare.views.insert(agent, Reported { at, view });
 }
 
-fn simplify(model: &Model, view: AgentView) -> View {
+fn simplify(cluster: &Cluster, view: AgentView) -> View {
     let AgentView { identity, stats, members, leader, servers, catalog_index } = view;
     let number = |key: &str| stats.get(key).and_then(|text| text.parse().ok());
     let leader = leader.filter(|address| !address.is_empty()).map(|address| {
         let server = servers.iter().flatten().find(|server| server.address == address);
-        let known = || model.cluster.raft.peer_at(&address).map(|peer| peer.node.clone());
+        let known = || cluster.raft.peer_at(&address).map(|peer| peer.node.clone());
         server.map(|server| server.node.clone()).or_else(known).unwrap_or(address)
     });
     let members: BTreeMap<String, String> = members

@@ -14,12 +14,12 @@ use crate::kind::pane::PaneSpec;
 use crate::kind::{ObjectKind, Open};
 use crate::model::Model;
 use crate::model::table_state::TableState;
+use crate::msg::KindId;
 use crate::msg::Screen;
 use crate::subjects::keys::kind::key_ref;
 use crate::subjects::members::kind::MEMBERS;
 use crate::subjects::services::kind::SERVICES;
 use crate::update::navigation;
-use crate::msg::KindId;
 
 pub static FINDINGS: ObjectKind = ObjectKind {
     list: Some(&FindingRows),

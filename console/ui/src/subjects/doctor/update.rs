@@ -15,7 +15,7 @@ const OUTDATED_US: u64 = 30_000_000;
 
 pub(crate) fn opened(model: &mut Model) {
     let doctor = &mut model.cluster.doctor;
-    let is_old = doctor.last.as_ref().is_none_or(|(at, _)| model.now.micros_since(*at) > OUTDATED_US);
+    let is_old = doctor.last.as_ref().is_none_or(|(at, _)| model.cluster.now.micros_since(*at) > OUTDATED_US);
     doctor.is_wanted = is_old || doctor.is_outdated;
 }
 

@@ -62,9 +62,10 @@ pub(crate) fn findings(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         Some(_) if count == 0 && (doctor.is_running || doctor.is_outdated) => None,
         Some(_) if doctor.is_running => Some(piece(t!("examining ..."), faint)),
         Some(_) if doctor.is_outdated => Some(piece(outdated, theme.mark(Mark::Warning))),
-        Some((at, _)) => {
-            Some(piece(t!("{age} ago; r examines again", age = format::age_whole(model.now.micros_since(*at))), faint))
-        }
+        Some((at, _)) => Some(piece(
+            t!("{age} ago; r examines again", age = format::age_whole(model.cluster.now.micros_since(*at))),
+            faint,
+        )),
     };
     let note = note.into_iter().collect();
     let hint = if count > 0 { t!("enter opens the subject") } else { "" };

@@ -11,7 +11,7 @@ use shared_time::WallTime;
 
 use super::state::{Elections, Fate, LeaderLoss};
 use crate::connection::{ConnectionError, ConnectionState};
-use crate::model::Model;
+use crate::model::cluster::Cluster;
 
 /// An election's cause as a server's log shows it: a follower has heard nothing from its leader in time.
 pub(super) const HEARTBEAT_TIMEOUT: &str = "heartbeat timeout";
@@ -34,10 +34,10 @@ pub(super) fn leader_lost(elections: &mut Elections, leader: &str, at: WallTime,
 }
 
 /// Applies the evidence so far. Called after every message.
-pub(crate) fn update(model: &mut Model) {
-    follow_leader(model);
-    let Some(mut loss) = model.cluster.raft.elections.loss.take() else { return };
-    loss.fate = loss.fate.or_else(|| fate(model, &loss));
+pub(crate) fn update(cluster: &mut Cluster) {
+    follow_leader(cluster);
+    let Some(mut loss) = cluster.raft.elections.loss.take() else { return };
+    loss.fate = loss.fate.or_else(|| fate(cluster, &loss));
     if let Some(fate) = loss.fate {
         let leader = &loss.leader;
         let cause = match fate {
@@ -45,7 +45,7 @@ pub(crate) fn update(model: &mut Model) {
             Fate::Failed => t!("leader {leader} failed", leader),
             Fate::Left => t!("leader {leader} left", leader),
         };
-        for election in model.cluster.raft.elections.since_mut(loss.at) {
+        for election in cluster.raft.elections.since_mut(loss.at) {
             if ["", HEARTBEAT_TIMEOUT, ELECTION_TIMEOUT].contains(&election.cause.as_str()) {
                 election.cause.clone_from(&cause);
             }
@@ -54,27 +54,26 @@ pub(crate) fn update(model: &mut Model) {
             }
         }
     }
-    let is_recent = model.now.micros_since(loss.received) < FAILED_WITHIN_US;
-    if is_recent || (loss.fate.is_some() && !model.cluster.raft.has_leader()) {
-        model.cluster.raft.elections.loss = Some(loss);
+    let is_recent = cluster.now.micros_since(loss.received) < FAILED_WITHIN_US;
+    if is_recent || (loss.fate.is_some() && !cluster.raft.has_leader()) {
+        cluster.raft.elections.loss = Some(loss);
     }
 }
 
 /// Watches for a change of the leader, which is the only sign of a leader's loss if no candidate's log is read.
-fn follow_leader(model: &mut Model) {
-    let raft = &mut model.cluster.raft;
+fn follow_leader(cluster: &mut Cluster) {
+    let raft = &mut cluster.raft;
     let Leader::Known(info) = &raft.observed.leader else { return };
     if info.node.is_some()
         && info.node != raft.elections.last_leader
         && let Some(previous) = std::mem::replace(&mut raft.elections.last_leader, info.node.clone())
     {
-        leader_lost(&mut raft.elections, &previous, info.since.unwrap_or(model.now), model.now);
+        leader_lost(&mut raft.elections, &previous, info.since.unwrap_or(cluster.now), cluster.now);
     }
 }
 
-fn fate(model: &Model, loss: &LeaderLoss) -> Option<Fate> {
-    let agents =
-        model.cluster.agents.iter().filter(|agent| agent.identity.as_ref().is_some_and(|it| it.node == loss.leader));
+fn fate(cluster: &Cluster, loss: &LeaderLoss) -> Option<Fate> {
+    let agents = cluster.agents.iter().filter(|agent| agent.identity.as_ref().is_some_and(|it| it.node == loss.leader));
     let mut refuses_console = false;
     for agent in agents {
         match &agent.connection {
@@ -89,8 +88,8 @@ fn fate(model: &Model, loss: &LeaderLoss) -> Option<Fate> {
             ConnectionState::Idle | ConnectionState::Connecting { after: None, .. } => {}
         }
     }
-    let is_in_time = model.now.micros_since(loss.received) < REFUSED_WITHIN_US;
-    let member = model.cluster.members.find(Pool::Lan, &loss.leader);
+    let is_in_time = cluster.now.micros_since(loss.received) < REFUSED_WITHIN_US;
+    let member = cluster.members.find(Pool::Lan, &loss.leader);
     // Check whether the member had failed before, because autopilot turns a failed server into one that left.
     let has_failed = member.is_some_and(|member| member.has_failed);
     match member.map(|member| member.state.status) {

@@ -16,10 +16,10 @@ use crate::kind::verb::{ListVerb, PastRows};
 use crate::model::Model;
 use crate::model::panes::Layout;
 use crate::model::table_state::TableState;
+use crate::msg::KindId;
 use crate::msg::Screen;
 use crate::subjects::members::kind::MEMBERS;
 use crate::subjects::raft;
-use crate::msg::KindId;
 
 /// The most voters that get a column of their own.
 const VOTER_COLUMNS_MAX: usize = 7;
@@ -164,7 +164,7 @@ pub(crate) fn election_detail(model: &Model, election: &Election) -> Detail {
     let cause = if election.cause.is_empty() { "?" } else { election.cause.as_str() };
     let fields = vec![
         Field::new(t!("candidate"), &election.candidate).linked(MEMBERS.object(&election.candidate)),
-        Field::new(t!("at"), format::when(election.at, model.now, model.setup.utc_offset_s)),
+        Field::new(t!("at"), format::when(election.at, model.cluster.now, model.setup.utc_offset_s)),
         Field::new(t!("cause"), cause),
         Field::new(t!("tally"), election_text::tally(election.granted_votes(), election.need)),
         Field::new(t!("result"), wording::outcome_word(election.outcome).0),

@@ -12,7 +12,7 @@ use shared_time::WallTime;
 use super::election_cause::{self, ELECTION_TIMEOUT, HEARTBEAT_TIMEOUT};
 use super::state::{Candidacy, Elections, Refusal, Timeout};
 use crate::connection::AgentId;
-use crate::model::Model;
+use crate::model::cluster::Cluster;
 use crate::subjects::events::log_parser::Fact;
 use crate::subjects::raft::state::Raft;
 use crate::subjects::raft::{leadership, server_names};
@@ -33,80 +33,81 @@ pub(crate) struct Reporter<'a> {
 }
 
 /// Applies a line about an election. Returns false if it is about something else.
-pub(crate) fn apply(model: &mut Model, from: &Reporter<'_>, fact: Fact<'_>) -> bool {
+pub(crate) fn apply(cluster: &mut Cluster, from: &Reporter<'_>, fact: Fact<'_>) -> bool {
     let node = from.node;
     let at = from.at;
-    report(model, from, fact);
+    report(cluster, from, fact);
     match fact {
-        Fact::HeartbeatLost { last_leader } => heartbeat_lost(model, from, last_leader),
+        Fact::HeartbeatLost { last_leader } => heartbeat_lost(cluster, from, last_leader),
         Fact::BecameCandidate { term } => {
-            model.cluster.raft.timeline.record(node, at, Phase::Candidate);
-            candidacy(&mut model.cluster.raft.elections, node).entered = Some((at, term));
+            cluster.raft.timeline.record(node, at, Phase::Candidate);
+            candidacy(&mut cluster.raft.elections, node).entered = Some((at, term));
         }
-        Fact::Requests { is_pre_vote: true, .. } => begin_pre_vote(&mut model.cluster.raft.elections, node),
+        Fact::Requests { is_pre_vote: true, .. } => begin_pre_vote(&mut cluster.raft.elections, node),
         Fact::Requests { term, is_pre_vote: false } | Fact::PreVoteWon { term } => {
-            begin_election(&mut model.cluster.raft, from, term);
+            begin_election(&mut cluster.raft, from, term);
         }
-        Fact::VotesNeeded(need) => votes_needed(&mut model.cluster.raft, from, need),
+        Fact::VotesNeeded(need) => votes_needed(&mut cluster.raft, from, need),
         Fact::VoteGranted { from: voter, term, tally } => {
-            let voter = name_of(model, voter);
-            let election = begin_election(&mut model.cluster.raft, from, term);
+            let voter = name_of(cluster, voter);
+            let election = begin_election(&mut cluster.raft, from, term);
             count(election, from, (&voter, VoteAnswer::Granted), tally, false);
-            model.cluster.raft.elections.complete_votes(term);
+            cluster.raft.elections.complete_votes(term);
         }
         Fact::VoteRefused { candidate, reason, is_pre_vote } => {
-            let candidate = node_at(model, candidate);
+            let candidate = node_at(cluster, candidate);
             let voter = node.to_owned();
             let reason = reason.to_owned();
-            let refusals = &mut model.cluster.raft.elections.refusals;
+            let refusals = &mut cluster.raft.elections.refusals;
             if refusals.len() < REFUSALS_MAX {
                 refusals.push(Refusal { at, received: from.received, voter, candidate, reason, is_pre_vote });
             }
         }
-        Fact::NoAnswer { voter, is_refused } => no_answer(model, from, voter, is_refused),
-        Fact::PreVoteAnswered { from: voter, is_granted, tally } => pre_vote(model, from, voter, is_granted, tally),
+        Fact::NoAnswer { voter, is_refused } => no_answer(cluster, from, voter, is_refused),
+        Fact::PreVoteAnswered { from: voter, is_granted, tally } => pre_vote(cluster, from, voter, is_granted, tally),
         Fact::PreVoteUnsupported { voter } => {
-            let text = t!("{voter} does not support pre-vote, which counts as granted", voter = name_of(model, voter));
-            step(&mut model.cluster.raft.elections, from, text);
+            let text =
+                t!("{voter} does not support pre-vote, which counts as granted", voter = name_of(cluster, voter));
+            step(&mut cluster.raft.elections, from, text);
         }
-        Fact::PreVoteFailed => step(&mut model.cluster.raft.elections, from, t!("pre-vote failed").to_owned()),
+        Fact::PreVoteFailed => step(&mut cluster.raft.elections, from, t!("pre-vote failed").to_owned()),
         Fact::PreVoteOutdated { term } => {
-            step(&mut model.cluster.raft.elections, from, t!("pre-vote failed: a voter is in term {term}", term));
+            step(&mut cluster.raft.elections, from, t!("pre-vote failed: a voter is in term {term}", term));
         }
         Fact::TimedOut => {
-            candidacy(&mut model.cluster.raft.elections, node).timeout = Some(Timeout::Election);
-            if let Some(election) = model.cluster.raft.elections.running(node) {
+            candidacy(&mut cluster.raft.elections, node).timeout = Some(Timeout::Election);
+            if let Some(election) = cluster.raft.elections.running(node) {
                 end(election, from, ElectionResult::TimedOut);
             }
         }
-        Fact::Won { term, tally } => won(model, from, term, tally),
-        Fact::BecameFollower { .. } => follower(&mut model.cluster.raft, from),
+        Fact::Won { term, tally } => won(cluster, from, term, tally),
+        Fact::BecameFollower { .. } => follower(&mut cluster.raft, from),
         Fact::SteppedDown | Fact::NewLeader { .. } | Fact::PreVoteReceived | Fact::TransfersLeadership => {}
         _ => return false,
     }
-    apply_refusals(&mut model.cluster.raft.elections, from.received);
+    apply_refusals(&mut cluster.raft.elections, from.received);
     true
 }
 
 /// Updates whom this server names as its leader, from a line of its log. The log shows a change up to a second earlier
 /// than the next poll would.
-fn report(model: &mut Model, from: &Reporter<'_>, fact: Fact<'_>) {
+fn report(cluster: &mut Cluster, from: &Reporter<'_>, fact: Fact<'_>) {
     let named = |node: &str, term| Some(LeaderInfo { node: Some(node.to_owned()), term, ..LeaderInfo::default() });
     let leader = match fact {
         Fact::HeartbeatLost { .. } | Fact::SteppedDown | Fact::BecameFollower { leader: "" } => None,
         Fact::Won { term, .. } => {
-            named(from.node, term.or(model.cluster.raft.elections.running(from.node).map(|election| election.term)))
+            named(from.node, term.or(cluster.raft.elections.running(from.node).map(|election| election.term)))
         }
         Fact::NewLeader { node } => named(node, None),
         _ => return,
     };
-    leadership::named(model, from.agent, from.received, leader);
+    leadership::named(cluster, from.agent, from.received, leader);
 }
 
-fn heartbeat_lost(model: &mut Model, from: &Reporter<'_>, last_leader: &str) {
+fn heartbeat_lost(cluster: &mut Cluster, from: &Reporter<'_>, last_leader: &str) {
     let Reporter { node, at, received, .. } = *from;
-    let leader = node_at(model, last_leader);
-    let raft = &mut model.cluster.raft;
+    let leader = node_at(cluster, last_leader);
+    let raft = &mut cluster.raft;
     if !leader.is_empty() {
         election_cause::leader_lost(&mut raft.elections, &leader, at, received);
     }
@@ -183,10 +184,10 @@ fn votes_needed(raft: &mut Raft, from: &Reporter<'_>, need: u32) {
     }
 }
 
-fn pre_vote(model: &mut Model, from: &Reporter<'_>, voter: &str, is_granted: bool, tally: u32) {
-    let voter = name_of(model, voter);
-    begin_pre_vote(&mut model.cluster.raft.elections, from.node);
-    let Some(election) = model.cluster.raft.elections.newest_of(from.node) else { return };
+fn pre_vote(cluster: &mut Cluster, from: &Reporter<'_>, voter: &str, is_granted: bool, tally: u32) {
+    let voter = name_of(cluster, voter);
+    begin_pre_vote(&mut cluster.raft.elections, from.node);
+    let Some(election) = cluster.raft.elections.newest_of(from.node) else { return };
     if is_granted {
         count(election, from, (&voter, VoteAnswer::Granted), tally, true);
     } else if !election.votes.contains_key(&voter) {
@@ -211,17 +212,17 @@ fn count(
     election.step(from.at, from.node, election_text::vote(&vote));
 }
 
-fn no_answer(model: &mut Model, from: &Reporter<'_>, voter: &str, is_refused: bool) {
-    let voter = name_of(model, voter);
-    let elections = &mut model.cluster.raft.elections;
+fn no_answer(cluster: &mut Cluster, from: &Reporter<'_>, voter: &str, is_refused: bool) {
+    let voter = name_of(cluster, voter);
+    let elections = &mut cluster.raft.elections;
     if let Some(loss) = elections.loss.as_mut().filter(|loss| loss.leader == voter) {
         loss.refuses_candidates |= is_refused;
     }
     // Consul: in 1.8 a request can fail before the next line of the candidacy is logged.
     if let Some((_, term)) = elections.candidacies.get(from.node).and_then(|candidacy| candidacy.entered) {
-        begin_election(&mut model.cluster.raft, from, term);
+        begin_election(&mut cluster.raft, from, term);
     }
-    let Some(election) = model.cluster.raft.elections.newest_of(from.node) else { return };
+    let Some(election) = cluster.raft.elections.newest_of(from.node) else { return };
     election.votes.entry(voter.clone()).or_insert(VoteAnswer::Silent);
     let text = if is_refused {
         t!("no response from {voter}: connection refused", voter)
@@ -252,9 +253,9 @@ fn follower(raft: &mut Raft, from: &Reporter<'_>) {
     raft.elections.candidacies.remove(node);
 }
 
-fn won(model: &mut Model, from: &Reporter<'_>, term: Option<u64>, tally: u32) {
+fn won(cluster: &mut Cluster, from: &Reporter<'_>, term: Option<u64>, tally: u32) {
     let Reporter { node, at, .. } = *from;
-    let raft = &mut model.cluster.raft;
+    let raft = &mut cluster.raft;
     // A follower's log may have named the winner before the winner's own log does. In that case, reuse the outage that
     // was measured then.
     let is_already_leader = raft.leaderless.is_none() && raft.leader_name() == Some(node);
@@ -298,14 +299,13 @@ fn apply_refusals(elections: &mut Elections, now: WallTime) {
 }
 
 /// Node name of a Raft server ID.
-fn name_of(model: &Model, id: &str) -> String {
-    server_names::resolve(model, id.to_owned())
+fn name_of(cluster: &Cluster, id: &str) -> String {
+    server_names::resolve(cluster, id.to_owned())
 }
 
 /// Node name of a Raft address.
-fn node_at(model: &Model, address: &str) -> String {
-    model
-        .cluster
+fn node_at(cluster: &Cluster, address: &str) -> String {
+    cluster
         .raft
         .peer_at(address)
         .map(|peer| &peer.node)

@@ -22,13 +22,12 @@ use crate::kind::{ObjectKind, Open};
 use crate::model::Model;
 use crate::model::list::SelectionMode;
 use crate::model::table_state::TableSettings;
+use crate::msg::KindId;
 use crate::msg::{Effect, Motion, Screen};
 use crate::subjects::changes::entry as change_entry;
-use crate::subjects::changes::kind::CHANGES;
 use crate::subjects::changes::notes::notes;
 use crate::subjects::elections::kind::election_detail;
 use crate::update::navigation;
-use crate::msg::KindId;
 
 /// The event log's row of an election is at most this long before or after the election itself, since it may be dated
 /// by the clock of another server.
@@ -263,7 +262,7 @@ impl List for LogRows {
     }
 
     fn sought_time(&self, model: &Model) -> Option<WallTime> {
-        parse_time(&self.settings(model).filter.text, model.now, model.setup.utc_offset_s)
+        parse_time(&self.settings(model).filter.text, model.cluster.now, model.setup.utc_offset_s)
     }
 }
 

@@ -15,7 +15,7 @@ use shared_text::format;
 use shared_time::WallTime;
 
 use super::state::{Kind, NewEntry};
-use crate::model::Model;
+use crate::model::cluster::Cluster;
 
 /// The term of a cluster's first leader.
 const FIRST_TERM: u64 = 1;
@@ -23,22 +23,22 @@ const FIRST_TERM: u64 = 1;
 const TRANSFER_US: u64 = 1_000_000;
 
 /// Logs a message of the console itself.
-pub(crate) fn console(model: &mut Model, at: WallTime, mark: Mark, text: String) {
+pub(crate) fn console(cluster: &mut Cluster, at: WallTime, mark: Mark, text: String) {
     let level = if mark == Mark::Good { Level::Info } else { Level::Warn };
-    model.cluster.event_log.push(NewEntry { at, node: "console".into(), kind: Kind::Console, level, mark, text });
+    cluster.event_log.push(NewEntry { at, node: "console".into(), kind: Kind::Console, level, mark, text });
 }
 
-pub(crate) fn raft(model: &mut Model, at: WallTime, node: &str, mark: Mark, text: String) {
+pub(crate) fn raft(cluster: &mut Cluster, at: WallTime, node: &str, mark: Mark, text: String) {
     let level = if mark == Mark::Failed { Level::Warn } else { Level::Info };
-    model.cluster.event_log.push(NewEntry { at, node: node.into(), kind: Kind::Raft, level, mark, text });
-    fold_transfers(model);
+    cluster.event_log.push(NewEntry { at, node: node.into(), kind: Kind::Raft, level, mark, text });
+    fold_transfers(cluster);
 }
 
 /// Folds the rows about the loss of a leader that has handed its leadership over.
-pub(super) fn fold_transfers(model: &mut Model) {
-    let elections = model.cluster.raft.elections.newest();
+pub(super) fn fold_transfers(cluster: &mut Cluster) {
+    let elections = cluster.raft.elections.newest();
     let transfers: Vec<&Election> = elections.filter(|it| it.is_transfer() && it.outcome == Outcome::Won).collect();
-    model.cluster.event_log.fold(|entry| {
+    cluster.event_log.fold(|entry| {
         let is_during =
             |it: &&Election| it.at.micros_since(entry.at).max(entry.at.micros_since(it.until)) < TRANSFER_US;
         let is_loss = (entry.kind, entry.mark) == (Kind::Raft, Mark::Failed);
@@ -49,8 +49,8 @@ pub(super) fn fold_transfers(model: &mut Model) {
 
 /// Logs one step of an election at debug level. At the usual level the election has a single row, from which all its
 /// steps can be opened.
-pub(crate) fn election_step(model: &mut Model, at: WallTime, node: &str, mark: Mark, text: String) {
-    model.cluster.event_log.push(NewEntry { at, node: node.into(), kind: Kind::Raft, level: Level::Debug, mark, text });
+pub(crate) fn election_step(cluster: &mut Cluster, at: WallTime, node: &str, mark: Mark, text: String) {
+    cluster.event_log.push(NewEntry { at, node: node.into(), kind: Kind::Raft, level: Level::Debug, mark, text });
 }
 
 /// The level under which an agent's raw log line is shown. Info becomes debug, so that such lines stay behind the level
@@ -61,25 +61,25 @@ pub(super) fn raw_level(level: Level) -> Level {
 
 /// Resets the Raft state and logs that another cluster has begun. This also applies to the same servers after they have
 /// lost their data.
-pub(crate) fn other_cluster(model: &mut Model, at: WallTime, peers: &[Peer]) {
-    let before = std::mem::take(&mut model.cluster.raft.peers);
+pub(crate) fn other_cluster(cluster: &mut Cluster, at: WallTime, peers: &[Peer]) {
+    let before = std::mem::take(&mut cluster.raft.peers);
     let renamed = peers.iter().find(|peer| before.iter().any(|old| old.node == peer.node && old.id != peer.id));
     let text = match renamed {
         Some(Peer { node, id, .. }) => t!("{node} has a new ID, {id}: another Raft cluster begins", node, id),
         None => t!("another Raft cluster begins: terms and elections start over").to_owned(),
     };
-    model.cluster.raft.reset_for_new_cluster(peers);
-    model.cluster.private.keys.forget_undo();
-    let reporter = model.cluster.agent_node().to_owned();
-    raft(model, at, &reporter, Mark::Warning, text);
+    cluster.raft.reset_for_new_cluster(peers);
+    cluster.private.keys.forget_undo();
+    let reporter = cluster.agent_node().to_owned();
+    raft(cluster, at, &reporter, Mark::Warning, text);
 }
 
 /// Logs that `from` has a new leader. Only the first report in each term is logged.
-pub(crate) fn new_leader(model: &mut Model, at: WallTime, from: &str, leader: &str, term: u64) {
-    model.cluster.raft.observe_term(term);
-    if model.cluster.raft.last_logged_leader_term < Some(term) {
-        model.cluster.raft.last_logged_leader_term = Some(term);
-        raft(model, at, from, Mark::Leader, election_row(leader, term));
+pub(crate) fn new_leader(cluster: &mut Cluster, at: WallTime, from: &str, leader: &str, term: u64) {
+    cluster.raft.observe_term(term);
+    if cluster.raft.last_logged_leader_term < Some(term) {
+        cluster.raft.last_logged_leader_term = Some(term);
+        raft(cluster, at, from, Mark::Leader, election_row(leader, term));
     }
 }
 
@@ -88,72 +88,71 @@ fn election_row(leader: &str, term: u64) -> String {
 }
 
 /// Adds the time without writes to the row of an election.
-pub(crate) fn election_outage(model: &mut Model, at: WallTime, from: &str, record: &ElectionRecord) {
-    new_leader(model, at, from, &record.candidate, record.term);
+pub(crate) fn election_outage(cluster: &mut Cluster, at: WallTime, from: &str, record: &ElectionRecord) {
+    new_leader(cluster, at, from, &record.candidate, record.term);
     if record.term > FIRST_TERM
         && let Some(ms) = record.no_writes_ms
     {
         let row = election_row(&record.candidate, record.term);
-        model.cluster.event_log.rewrite(&row, &t!("{row}, no writes for {time}", row, time = format::millis(ms)));
+        cluster.event_log.rewrite(&row, &t!("{row}, no writes for {time}", row, time = format::millis(ms)));
     }
 }
 
 /// Logs that the server `from` has lost its leader. Other servers may still follow that leader.
-pub(crate) fn leader_lost(model: &mut Model, at: WallTime, from: &str, leader: &str, cause: &str) {
-    raft(model, at, from, Mark::Failed, event_text::leader_lost(&format!("leader {leader}"), cause));
+pub(crate) fn leader_lost(cluster: &mut Cluster, at: WallTime, from: &str, leader: &str, cause: &str) {
+    raft(cluster, at, from, Mark::Failed, event_text::leader_lost(&format!("leader {leader}"), cause));
 }
 
 /// Records the result of an election.
-pub(crate) fn election_ended(model: &mut Model, at: WallTime, from: &str, record: &ElectionRecord, mode: LogMode) {
+pub(crate) fn election_ended(cluster: &mut Cluster, at: WallTime, from: &str, record: &ElectionRecord, mode: LogMode) {
     let ElectionRecord { term, candidate, .. } = record;
     let (mark, text) = election_text::result(record);
-    model.cluster.raft.elections.record(record, None);
+    cluster.raft.elections.record(record, None);
     // The candidate phase may be missing if the record comes from a snapshot.
-    model.cluster.raft.timeline.record(candidate, record.at, Phase::Candidate);
+    cluster.raft.timeline.record(candidate, record.at, Phase::Candidate);
     // The record has the start time of the election; this step is its end.
-    model.cluster.raft.elections.entry(*term, candidate, record.at).step(at, candidate, text.clone());
+    cluster.raft.elections.entry(*term, candidate, record.at).step(at, candidate, text.clone());
     match record.result {
         ElectionResult::Won => {
-            model.cluster.raft.timeline.record_leader(
+            cluster.raft.timeline.record_leader(
                 candidate,
                 *term,
                 at,
-                model.cluster.is_loading_snapshot || !matches!(mode, LogMode::Now),
+                cluster.is_loading_snapshot || !matches!(mode, LogMode::Now),
             );
         }
         ElectionResult::Lost | ElectionResult::TimedOut => {
-            if at > record.at && model.cluster.raft.timeline.at(candidate, at) == Some(Phase::Candidate) {
-                model.cluster.raft.timeline.record(candidate, at, Phase::NoLeader);
+            if at > record.at && cluster.raft.timeline.at(candidate, at) == Some(Phase::Candidate) {
+                cluster.raft.timeline.record(candidate, at, Phase::NoLeader);
             }
         }
     }
     match mode {
         LogMode::Skip => {}
         // A won election is logged only as a step, because the row about its new leader stands for it.
-        LogMode::Now if record.result == ElectionResult::Won => election_step(model, at, from, mark, text),
-        LogMode::Now => raft(model, at, from, mark, text),
+        LogMode::Now if record.result == ElectionResult::Won => election_step(cluster, at, from, mark, text),
+        LogMode::Now => raft(cluster, at, from, mark, text),
         LogMode::Past => {
             let node = from.to_owned();
             let level = Level::Info;
-            model.cluster.event_log.insert(NewEntry { at, node, kind: Kind::Raft, level, mark, text });
+            cluster.event_log.insert(NewEntry { at, node, kind: Kind::Raft, level, mark, text });
         }
     }
-    fold_transfers(model);
+    fold_transfers(cluster);
 }
 
 /// Records that the winner of this election committed its first entry at `at`.
-pub(crate) fn first_commit(model: &mut Model, at: WallTime, record: &ElectionRecord) {
+pub(crate) fn first_commit(cluster: &mut Cluster, at: WallTime, record: &ElectionRecord) {
     // The first leader of a cluster has no outage before it.
-    let outage =
-        (record.term > FIRST_TERM).then(|| model.cluster.raft.outage(at, &record.candidate, record.no_writes_ms));
-    model.cluster.raft.elections.record(record, outage);
+    let outage = (record.term > FIRST_TERM).then(|| cluster.raft.outage(at, &record.candidate, record.no_writes_ms));
+    cluster.raft.elections.record(record, outage);
     let won = |election: &&Election| election.outcome == Outcome::Won;
-    let newest = model.cluster.raft.elections.newest().find(won).map(|election| election.term);
+    let newest = cluster.raft.elections.newest().find(won).map(|election| election.term);
     // A snapshot also has earlier elections, whose outage must not replace that of a newer one.
-    let last_outage = model.cluster.raft.last_outage;
-    model.cluster.raft.record_outage(at, outage);
+    let last_outage = cluster.raft.last_outage;
+    cluster.raft.record_outage(at, outage);
     if newest > Some(record.term) {
-        model.cluster.raft.last_outage = last_outage;
+        cluster.raft.last_outage = last_outage;
     }
 }
 
@@ -167,17 +166,17 @@ pub(crate) enum LogMode {
     Past,
 }
 
-pub(crate) fn vote(model: &mut Model, at: WallTime, from: &str, vote: &Vote<'_>) {
-    let election = model.cluster.raft.elections.vote(at, vote);
+pub(crate) fn vote(cluster: &mut Cluster, at: WallTime, from: &str, vote: &Vote<'_>) {
+    let election = cluster.raft.elections.vote(at, vote);
     let text = election_text::vote(vote);
     election.step(at, from, text.clone());
     if vote.answer.is_some() {
-        election_step(model, at, from, Mark::Candidate, text);
+        election_step(cluster, at, from, Mark::Candidate, text);
     }
 }
 
-pub(crate) fn user_event(model: &mut Model, at: WallTime, from: &str, event: &UserEvent) {
-    push(model, is_internal(event), gossip(at, from, Mark::Good, event_text::user(event)));
+pub(crate) fn user_event(cluster: &mut Cluster, at: WallTime, from: &str, event: &UserEvent) {
+    push(cluster, is_internal(event), gossip(at, from, Mark::Good, event_text::user(event)));
 }
 
 /// Whether the agents have fired this user event themselves, like `consul:new-leader`.
@@ -185,9 +184,9 @@ pub(super) fn is_internal(event: &UserEvent) -> bool {
     matches!(event, UserEvent::Fired { event_id: None, .. })
 }
 
-pub(crate) fn service_event(model: &mut Model, at: WallTime, from: &str, event: &ServiceEvent) {
+pub(crate) fn service_event(cluster: &mut Cluster, at: WallTime, from: &str, event: &ServiceEvent) {
     let Some((mark, text)) = event_text::service(event) else { return };
-    model.cluster.event_log.push(NewEntry { at, node: from.into(), kind: Kind::Check, level: Level::Info, mark, text });
+    cluster.event_log.push(NewEntry { at, node: from.into(), kind: Kind::Check, level: Level::Info, mark, text });
 }
 
 /// A change of a check's status. `subject` is its service, or the ID of a node's check.
@@ -210,45 +209,45 @@ pub(crate) fn status_change(at: WallTime, node: &str, change: &StatusChange<'_>)
 }
 
 /// Logs an event of a session or a lock.
-pub(crate) fn lock_event(model: &mut Model, at: WallTime, from: &str, event: &Body) {
+pub(crate) fn lock_event(cluster: &mut Cluster, at: WallTime, from: &str, event: &Body) {
     let Some((mark, text)) = event_text::line(event) else { return };
     let kind = if matches!(event, Body::Lock(_)) { Kind::Lock } else { Kind::Session };
     let level = if mark == Mark::Warning { Level::Warn } else { Level::Info };
-    model.cluster.event_log.push(NewEntry { at, node: from.into(), kind, level, mark, text });
+    cluster.event_log.push(NewEntry { at, node: from.into(), kind, level, mark, text });
 }
 
 /// Logs a change of a member that polling has found.
-pub(crate) fn member(model: &mut Model, at: WallTime, from: &str, of: &MemberState, mark: Mark, text: String) {
-    push(model, is_wan_double(model, of), gossip(at, from, mark, text));
+pub(crate) fn member(cluster: &mut Cluster, at: WallTime, from: &str, of: &MemberState, mark: Mark, text: String) {
+    push(cluster, is_wan_double(cluster, of), gossip(at, from, mark, text));
 }
 
 /// Logs an entry such as `server failed: srv-3, no response, 2 confirmations`.
 pub(crate) fn member_event(
-    model: &mut Model,
+    cluster: &mut Cluster,
     at: WallTime,
     from: &str,
     event: &MemberEvent,
     change: &MemberChangeText,
 ) {
-    push(model, is_routine(model, event), gossip(at, from, change.mark, member_text::line(event, change)));
+    push(cluster, is_routine(cluster, event), gossip(at, from, change.mark, member_text::line(event, change)));
 }
 
-fn push(model: &mut Model, is_folded: bool, entry: NewEntry) {
+fn push(cluster: &mut Cluster, is_folded: bool, entry: NewEntry) {
     if is_folded {
-        model.cluster.event_log.push_folded(entry);
+        cluster.event_log.push_folded(entry);
     } else {
-        model.cluster.event_log.push(entry);
+        cluster.event_log.push(entry);
     }
 }
 
-pub(super) fn is_routine(model: &Model, event: &MemberEvent) -> bool {
-    event.changes_only_tags() || is_wan_double(model, event.state())
+pub(super) fn is_routine(cluster: &Cluster, event: &MemberEvent) -> bool {
+    event.changes_only_tags() || is_wan_double(cluster, event.state())
 }
 
 /// Whether this is the WAN entry of a server of this datacenter. Such a server is in both pools, and each pool reports
 /// its changes.
-fn is_wan_double(model: &Model, member: &MemberState) -> bool {
-    member.pool == Pool::Wan && member.tags.get("dc") == model.cluster.datacenter.as_ref()
+fn is_wan_double(cluster: &Cluster, member: &MemberState) -> bool {
+    member.pool == Pool::Wan && member.tags.get("dc") == cluster.datacenter.as_ref()
 }
 
 fn gossip(at: WallTime, from: &str, mark: Mark, text: String) -> NewEntry {
@@ -257,8 +256,8 @@ fn gossip(at: WallTime, from: &str, mark: Mark, text: String) -> NewEntry {
 }
 
 /// Logs a line that has no meaning beyond its text.
-pub(crate) fn log(model: &mut Model, at: WallTime, from: &str, level: Level, kind: Kind, text: String) {
+pub(crate) fn log(cluster: &mut Cluster, at: WallTime, from: &str, level: Level, kind: Kind, text: String) {
     let mark = event_text::level_mark(level);
     let level = raw_level(level);
-    model.cluster.event_log.push_detail(NewEntry { at, node: from.into(), kind, level, mark, text });
+    cluster.event_log.push_detail(NewEntry { at, node: from.into(), kind, level, mark, text });
 }

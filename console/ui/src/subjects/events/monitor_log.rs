@@ -12,37 +12,37 @@ use super::log_entries;
 use super::log_parser::{self, Fact, Line};
 use super::state::{Kind, NewEntry};
 use crate::connection::AgentId;
-use crate::model::Model;
+use crate::model::cluster::Cluster;
 use crate::subjects::elections::log_elections::{self, Reporter};
 use crate::subjects::members;
 use crate::subjects::raft::leadership;
 
 /// Handles one line from the monitor endpoint. Returns whether it is displayed.
-pub(crate) fn line(model: &mut Model, agent: AgentId, received: WallTime, text: &str) -> bool {
-    let is_active = agent == model.cluster.active;
-    let node = model.cluster.node_of(agent).to_owned();
-    if !is_active && !model.cluster.knows_node(&node) {
+pub(crate) fn line(cluster: &mut Cluster, agent: AgentId, received: WallTime, text: &str) -> bool {
+    let is_active = agent == cluster.active;
+    let node = cluster.node_of(agent).to_owned();
+    if !is_active && !cluster.knows_node(&node) {
         return false;
     }
     let Some(line) = log_parser::parse(text) else {
         if is_active && !text.trim().is_empty() {
-            log_entries::log(model, received, &node, Level::Info, Kind::Log, text.trim().to_owned());
+            log_entries::log(cluster, received, &node, Level::Info, Kind::Log, text.trim().to_owned());
         }
         return is_active;
     };
     let at = line.at.unwrap_or(received);
     let fact = log_parser::fact(&line);
     if let Some(fact) = fact {
-        suspicion(model, received, &node, fact);
+        suspicion(cluster, received, &node, fact);
         if let Fact::HealthUnknown { server } = fact {
-            doubt_health(model, server);
+            doubt_health(cluster, server);
         }
         let reporter = Reporter { agent, node: &node, at, received };
-        if !log_elections::apply(model, &reporter, fact) && is_active {
-            apply(model, at, &node, fact);
+        if !log_elections::apply(cluster, &reporter, fact) && is_active {
+            apply(cluster, at, &node, fact);
         }
     }
-    if !is_active && !is_shown_of_others(model, fact) {
+    if !is_active && !is_shown_of_others(cluster, fact) {
         return false;
     }
     let (kind, mark) = classify(&line);
@@ -62,10 +62,10 @@ pub(crate) fn line(model: &mut Model, agent: AgentId, received: WallTime, text: 
     let entry = NewEntry { at, node, kind, level, mark, text };
     match headline {
         Some(text) => {
-            model.cluster.event_log.push_detail(NewEntry { level: Level::Debug, ..entry.clone() });
-            model.cluster.event_log.push(NewEntry { text, ..entry });
+            cluster.event_log.push_detail(NewEntry { level: Level::Debug, ..entry.clone() });
+            cluster.event_log.push(NewEntry { text, ..entry });
         }
-        None => model.cluster.event_log.push_detail(entry),
+        None => cluster.event_log.push_detail(entry),
     }
     true
 }
@@ -86,8 +86,8 @@ fn headline(fact: Fact<'_>) -> Option<String> {
 
 /// Notes that autopilot's next figures for this server may be old: when autopilot cannot reach a server, it repeats the
 /// last ones.
-fn doubt_health(model: &mut Model, node: &str) {
-    let raft = &mut model.cluster.raft.observed;
+fn doubt_health(cluster: &mut Cluster, node: &str) {
+    let raft = &mut cluster.raft.observed;
     let peer = raft.peers.iter().find(|peer| peer.node == node);
     if let Some(progress) = peer.and_then(|peer| raft.progress.get_mut(&peer.id)) {
         progress.may_be_repeated = true;
@@ -95,35 +95,33 @@ fn doubt_health(model: &mut Model, node: &str) {
 }
 
 /// Records who suspects whom, as any agent reports it.
-fn suspicion(model: &mut Model, at: WallTime, node: &str, fact: Fact<'_>) {
+fn suspicion(cluster: &mut Cluster, at: WallTime, node: &str, fact: Fact<'_>) {
     let is_alive = |name: &str| {
-        let member = model.cluster.members.find(Pool::Lan, name);
+        let member = cluster.members.find(Pool::Lan, name);
         member.is_some_and(|member| matches!(member.state.status, MemberStatus::Alive | MemberStatus::Suspect))
     };
     match fact {
-        Fact::Suspect { node: target } if is_alive(target) => model.cluster.network.suspect(node, target, at),
+        Fact::Suspect { node: target } if is_alive(target) => cluster.network.suspect(node, target, at),
         Fact::Refuted { by } if is_alive(by) => {
-            model.cluster.network.suspect(by, node, at);
-            model.cluster.network.settle(node, true);
+            cluster.network.suspect(by, node, at);
+            cluster.network.settle(node, true);
         }
-        Fact::MarkedFailed { node: target, .. } => model.cluster.network.settle(target, false),
+        Fact::MarkedFailed { node: target, .. } => cluster.network.settle(target, false),
         _ => {}
     }
 }
 
 /// Whether a log line of an agent that is not in use is shown. Elections, changes of the voters and suspicions are.
 /// Joins and failures are not, because the agent in use already reports them.
-fn is_shown_of_others(model: &Model, fact: Option<Fact<'_>>) -> bool {
+fn is_shown_of_others(cluster: &Cluster, fact: Option<Fact<'_>>) -> bool {
     match fact {
         None | Some(Fact::Joined { .. } | Fact::Left { .. } | Fact::Failed { .. } | Fact::NewLeader { .. }) => false,
         // These lines are logged every 2 seconds, or are followed by a line with more content.
         Some(Fact::HealthUnknown { .. } | Fact::PreVoteReceived) => false,
         // Show suspicions and failures only of LAN members that have not failed yet, and none of the WAN pool.
-        Some(Fact::Suspect { node } | Fact::MarkedFailed { node, .. }) => model
-            .cluster
-            .members
-            .find(Pool::Lan, node)
-            .is_some_and(|member| member.state.status != MemberStatus::Failed),
+        Some(Fact::Suspect { node } | Fact::MarkedFailed { node, .. }) => {
+            cluster.members.find(Pool::Lan, node).is_some_and(|member| member.state.status != MemberStatus::Failed)
+        }
         Some(_) => true,
     }
 }
@@ -168,27 +166,17 @@ pub(super) fn classify(line: &Line<'_>) -> (Kind, Mark) {
 }
 
 /// Applies what the agent in use reports about members.
-fn apply(model: &mut Model, at: WallTime, node: &str, fact: Fact<'_>) {
+fn apply(cluster: &mut Cluster, at: WallTime, node: &str, fact: Fact<'_>) {
     match fact {
         Fact::Suspect { node: of } => {
             // Ignore the suspicion of a member that has failed already: it is probed further, with the same line in the
             // log.
-            if model
-                .cluster
-                .members
-                .find(Pool::Lan, of)
-                .is_none_or(|member| member.state.status == MemberStatus::Failed)
-            {
+            if cluster.members.find(Pool::Lan, of).is_none_or(|member| member.state.status == MemberStatus::Failed) {
                 return;
             }
-            model.cluster.members.note(
-                of,
-                at,
-                Some(MemberStatus::Suspect),
-                Some(t!("suspected by {from}", from = node)),
-            );
+            cluster.members.note(of, at, Some(MemberStatus::Suspect), Some(t!("suspected by {from}", from = node)));
             members::update::log_line(
-                model,
+                cluster,
                 of,
                 at,
                 MemberStatus::Suspect.into(),
@@ -197,35 +185,35 @@ fn apply(model: &mut Model, at: WallTime, node: &str, fact: Fact<'_>) {
             );
         }
         Fact::Refuted { by } => {
-            model.cluster.members.note(node, at, None, Some(t!("refuted a suspicion from {by}", by)));
-            members::update::log_line(model, node, at, Mark::Good, "refuted", t!("suspected by {from}", from = by));
+            cluster.members.note(node, at, None, Some(t!("refuted a suspicion from {by}", by)));
+            members::update::log_line(cluster, node, at, Mark::Good, "refuted", t!("suspected by {from}", from = by));
         }
         Fact::MarkedFailed { node: of, confirmations } => {
-            model.cluster.members.note(of, at, None, Some(confirmations.to_owned()));
+            cluster.members.note(of, at, None, Some(confirmations.to_owned()));
         }
-        Fact::Failed { node: of } => gone(model, at, of, MemberStatus::Failed),
-        Fact::Left { node: of } => gone(model, at, of, MemberStatus::Left),
+        Fact::Failed { node: of } => gone(cluster, at, of, MemberStatus::Failed),
+        Fact::Left { node: of } => gone(cluster, at, of, MemberStatus::Left),
         Fact::Joined { node: of, .. } => {
-            let before = model.cluster.members.find(Pool::Lan, of).map(|member| member.state.status);
-            model.cluster.members.note(of, at, Some(MemberStatus::Alive), None);
+            let before = cluster.members.find(Pool::Lan, of).map(|member| member.state.status);
+            cluster.members.note(of, at, Some(MemberStatus::Alive), None);
             let word = match before {
                 Some(MemberStatus::Failed | MemberStatus::Left) => "rejoined",
                 _ => "joined",
             };
-            members::update::log_line(model, of, at, Mark::Good, word, t!("reported by {from}", from = node));
+            members::update::log_line(cluster, of, at, Mark::Good, word, t!("reported by {from}", from = node));
         }
         _ => {}
     }
 }
 
-fn gone(model: &mut Model, at: WallTime, node: &str, status: MemberStatus) {
-    let Some(member) = model.cluster.members.find(Pool::Lan, node) else { return };
+fn gone(cluster: &mut Cluster, at: WallTime, node: &str, status: MemberStatus) {
+    let Some(member) = cluster.members.find(Pool::Lan, node) else { return };
     let is_server = member.is_server();
     let note = if status == MemberStatus::Failed { member.note.clone() } else { None };
     let why = note.clone().unwrap_or_default();
-    members::update::log_line(model, node, at, status.into(), status_word(status), why);
-    model.cluster.members.note(node, at, Some(status), note);
+    members::update::log_line(cluster, node, at, status.into(), status_word(status), why);
+    cluster.members.note(node, at, Some(status), note);
     if is_server {
-        leadership::gone_by_gossip(model, at, node, status);
+        leadership::gone_by_gossip(cluster, at, node, status);
     }
 }

@@ -6,17 +6,17 @@ use shared_events::{Body, CheckEvent, CheckStatus, ElectionEvent, Event, Level, 
 
 use super::log_entries::{self, StatusChange};
 use super::state::{EventLog, Kind, NewEntry};
-use crate::model::Model;
+use crate::model::cluster::Cluster;
 use crate::model::cluster::PastEvents;
 
 /// Stores the past events of the first response only. Those of later connections would repeat, in other words, what the
 /// log has received since.
-pub(crate) fn received(model: &mut Model, events: Option<Vec<Event>>) {
-    if model.cluster.past_events != PastEvents::Awaited {
+pub(crate) fn received(cluster: &mut Cluster, events: Option<Vec<Event>>) {
+    if cluster.past_events != PastEvents::Awaited {
         return;
     }
     let Some(events) = events else {
-        model.cluster.past_events = PastEvents::Unavailable;
+        cluster.past_events = PastEvents::Unavailable;
         return;
     };
     // A server also relays the Raft events of the other servers. These repeat its own events, except for the leader's
@@ -30,10 +30,10 @@ pub(crate) fn received(model: &mut Model, events: Option<Vec<Event>>) {
     let events = events.into_iter().filter(|event| !is_repeated(event));
     for event in events {
         if let Body::Member(joined @ MemberEvent::Joined(_)) = &event.body {
-            model.cluster.members.earlier_joins.insert(joined.state().name.clone(), event.time);
+            cluster.members.earlier_joins.insert(joined.state().name.clone(), event.time);
         }
         let push = match &event.body {
-            Body::Member(member) if log_entries::is_routine(model, member) => EventLog::push_folded,
+            Body::Member(member) if log_entries::is_routine(cluster, member) => EventLog::push_folded,
             Body::User(user) if log_entries::is_internal(user) => EventLog::push_folded,
             Body::Log(_) => EventLog::push_detail,
             _ => EventLog::push,
@@ -42,22 +42,23 @@ pub(crate) fn received(model: &mut Model, events: Option<Vec<Event>>) {
             push(&mut log, entry);
         }
     }
-    model.cluster.past_events = PastEvents::Pending(Box::new(log));
-    add_to_log(model);
+    cluster.past_events = PastEvents::Pending(Box::new(log));
+    add_to_log(cluster);
 }
 
 /// Adds the received past events to the log. It waits for the stream's snapshot, whose past elections would otherwise
-/// be logged a second time.
-pub(crate) fn add_to_log(model: &mut Model) {
-    if let PastEvents::Pending(log) = &model.cluster.past_events
-        && model.cluster.has_data()
-        && !model.cluster.is_loading_snapshot
+/// be logged a second time. Returns whether they were added now.
+pub(crate) fn add_to_log(cluster: &mut Cluster) -> bool {
+    if let PastEvents::Pending(log) = &cluster.past_events
+        && cluster.has_data()
+        && !cluster.is_loading_snapshot
     {
-        model.cluster.event_log.merge(log);
-        log_entries::fold_transfers(model);
-        model.cluster.past_events = PastEvents::Logged;
-        model.dirty = true;
+        cluster.event_log.merge(log);
+        log_entries::fold_transfers(cluster);
+        cluster.past_events = PastEvents::Logged;
+        return true;
     }
+    false
 }
 
 fn entry(event: Event) -> Option<NewEntry> {

@@ -15,15 +15,15 @@ use shared_time::WallTime;
 use super::log_entries::{self, StatusChange};
 use super::state::{EventLog, Kind, NewEntry};
 use crate::connection::AgentKind;
-use crate::model::Model;
+use crate::model::cluster::Cluster;
 use crate::subjects::checks::state::Check;
 
 /// A history that begins later than this after the start of the hour is reported as incomplete.
 const CLOCK_SKEW_US: i64 = 60_000_000;
 
 /// Logs the first response only. The log has had the changes of health since.
-pub(crate) fn received(model: &mut Model, at: WallTime, history: Option<&HealthChanges>) {
-    if std::mem::replace(&mut model.cluster.has_past_health, true) {
+pub(crate) fn received(cluster: &mut Cluster, at: WallTime, history: Option<&HealthChanges>) {
+    if std::mem::replace(&mut cluster.has_past_health, true) {
         return;
     }
     let mut log = EventLog::default();
@@ -38,8 +38,8 @@ pub(crate) fn received(model: &mut Model, at: WallTime, history: Option<&HealthC
         let status = StatusChange { subject, before: &change.from, status: &change.status, output: &change.output };
         log.push(log_entries::status_change(change.time, &change.node, &status));
     }
-    if model.cluster.agent().is_some_and(|agent| agent.kind == Some(AgentKind::HashiCorp)) {
-        let members = model.cluster.members.lan().filter(|member| member.changes.is_empty());
+    if cluster.agent().is_some_and(|agent| agent.kind == Some(AgentKind::HashiCorp)) {
+        let members = cluster.members.lan().filter(|member| member.changes.is_empty());
         for member in members.map(|member| &member.state).filter(|it| it.status != MemberStatus::Alive) {
             explained.insert((&member.name, SERF_HEALTH));
             let mark = if member.status == MemberStatus::Failed { Mark::Failed } else { Mark::Quiet };
@@ -47,7 +47,7 @@ pub(crate) fn received(model: &mut Model, at: WallTime, history: Option<&HealthC
             log.push_detail(NewEntry { kind: Kind::Gossip, ..found(at, &member.name, mark, text) });
         }
     }
-    for check in model.cluster.checks.failing().filter(|check| !explained.contains(&(&*check.node, &*check.id))) {
+    for check in cluster.checks.failing().filter(|check| !explained.contains(&(&*check.node, &*check.id))) {
         let is_logged = check.is_dated_by_sight || check.history.changes().next().is_some();
         // The list of changes has the start of a maintenance, with its author.
         let is_change = is_maintenance(&check.id) && history.is_some() && check.since.is_some();
@@ -55,7 +55,7 @@ pub(crate) fn received(model: &mut Model, at: WallTime, history: Option<&HealthC
             log.push_detail(failure(check, at));
         }
     }
-    model.cluster.event_log.merge(&log);
+    cluster.event_log.merge(&log);
 }
 
 /// The entry of a check that has failed since its registration, or since before the known changes.

@@ -70,7 +70,7 @@ pub(super) fn deregistration(model: &Model, instance: &Instance) -> Option<Strin
     let left = |check: &InstanceCheck| {
         let after_us = checks::detail::definition(model, &instance.node, check).deregister_ms?.saturating_mul(1_000);
         let known = model.cluster.checks.find(&instance.node, &check.id).filter(|it| it.health == Health::Critical)?;
-        Some(after_us.saturating_sub(model.now.micros_since(known.since?)))
+        Some(after_us.saturating_sub(model.cluster.now.micros_since(known.since?)))
     };
     let soonest = instance.checks.iter().filter(|check| !check.is_node_check).filter_map(left).min()?;
     let left = format::age_whole(soonest);

@@ -28,13 +28,13 @@ use crate::model::list::SelectionMode;
 use crate::model::panes::Layout;
 use crate::model::table_state::TableState;
 use crate::model::{Model, Recording};
+use crate::msg::KindId;
 use crate::msg::{Screen, Source};
 use crate::node_agent::{NodeAgent, Purpose};
 use crate::subjects::checks::check_history::{CELLS, cells};
 use crate::subjects::services::state::InstanceKey;
 use crate::subjects::services::{self, layout};
 use crate::update::navigation;
-use crate::msg::KindId;
 
 pub static INSTANCES: ObjectKind = ObjectKind {
     sources: &[Source::Instances],
@@ -153,7 +153,9 @@ impl Rows for InstanceRows {
         .rank(3),
         Column::<Instance>::new("LAST 10m", &["history"], (CELLS as u16, CELLS as u16), |model, row| {
             let histories = row.checks.iter().filter_map(|check| model.cluster.checks.find(&row.node, &check.id));
-            Value::History(cells(histories.map(|check| &check.history), &model.cluster.checks.gaps, model.now).to_vec())
+            Value::History(
+                cells(histories.map(|check| &check.history), &model.cluster.checks.gaps, model.cluster.now).to_vec(),
+            )
         })
         .rank(5),
         Column::<Instance>::new("TAGS", &["tags", "tag"], (6, 24), |_, row| Value::Texts(&row.tags))

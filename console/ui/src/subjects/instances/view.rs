@@ -97,8 +97,12 @@ fn selected_instance(scene: Scene<'_>, instance: &Instance, area: Rect, buf: &mu
     let more = if all > 1 { t!(", the worst of {all} checks", all) } else { String::new() };
     let title = format!("{}{}{more}", check.name, if check.is_node_check { t!(" (node check)") } else { "" });
     let text = theme.part(Part::Text);
-    let flaps =
-        scene.model.cluster.checks.find(&instance.node, &check.id).and_then(|check| check.flaps(scene.model.now));
+    let flaps = scene
+        .model
+        .cluster
+        .checks
+        .find(&instance.node, &check.id)
+        .and_then(|check| check.flaps(scene.model.cluster.now));
     let flaps = flaps.map_or(String::new(), |count| t!("   flapped {count}x in 10m", count));
     put_line(scene, t!("check"), &format!("{title}{flaps}"), text, row(area, 0), buf);
     let (label, output) = labelled_output(check);

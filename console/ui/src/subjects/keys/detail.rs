@@ -11,7 +11,7 @@ use crate::subjects::answer::kind::question_field;
 pub(super) fn of_selected(model: &Model) -> Option<Detail> {
     let keys = &model.cluster.private.keys;
     let value = keys.value.as_ref()?;
-    let lock = match keys.lock(model.now, model.setup.utc_offset_s) {
+    let lock = match keys.lock(model.cluster.now, model.setup.utc_offset_s) {
         Some((mark, text)) => Field::new(t!("lock"), text).marked(mark),
         None => Field::new(t!("lock"), t!("none")),
     };

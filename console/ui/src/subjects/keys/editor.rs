@@ -39,13 +39,13 @@ pub(crate) fn discard(model: &mut Model) {
     if secret::draft_in_dialog(model).is_some() {
         model.cluster.private.keys.draft = None;
         let text = t!("not written: your text was discarded").to_owned();
-        model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Quiet, text });
+        model.place.status_message = Some(StatusMessage { at: model.cluster.now, mark: Mark::Quiet, text });
     }
 }
 
 /// Handles the result of the editor. If the text has changed, a dialog asks the operator to confirm it.
 pub(crate) fn edited(model: &mut Model, at: WallTime, result: Result<Option<String>, String>) -> bool {
-    model.now = model.now.max(at);
+    model.cluster.now = model.cluster.now.max(at);
     if model.form().is_some() {
         match result {
             Ok(text) => dialog::edited(model, text),

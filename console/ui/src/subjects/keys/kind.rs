@@ -18,9 +18,9 @@ use crate::model::export::Sheet;
 use crate::model::list::scrolled;
 use crate::model::panes::Layout;
 use crate::model::table_state::TableState;
+use crate::msg::KindId;
 use crate::msg::{Screen, Source};
 use crate::update::navigation;
-use crate::msg::KindId;
 
 pub static KEYS: ObjectKind = ObjectKind {
     sources: &[Source::Keys],
@@ -89,7 +89,7 @@ pub static VALUE: ObjectKind = ObjectKind {
         // The lines that hold no text of the value: filter line, borders, the line with the index, and that of the
         // lock.
         overhead: |model, _| {
-            let lock = u16::from(model.cluster.private.keys.lock(model.now, 0).is_some());
+            let lock = u16::from(model.cluster.private.keys.lock(model.cluster.now, 0).is_some());
             lock + if model.layout() == Layout::Wide || model.is_single() { 4 } else { 3 }
         },
         has_filter_line: true,

@@ -96,7 +96,7 @@ fn value(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         title.push(piece(format!("   {size}   {}", t!("as {format}", format)), theme.part(Part::Text)));
     }
     let lines = keys.lines();
-    let lock = keys.lock(model.now, model.setup.utc_offset_s);
+    let lock = keys.lock(model.cluster.now, model.setup.utc_offset_s);
     let inner_height = usize::from(area.height.saturating_sub(3 + u16::from(lock.is_some())));
     let hint = match (lines.len() > inner_height, focused) {
         (true, _) => {

@@ -8,7 +8,7 @@ use shared_go::addr::host_port;
 use shared_i18n::{t, translate};
 use shared_text::format;
 
-use super::kind::{MEMBERS, describe_suspicion, rtt, status_mark};
+use super::kind::{describe_suspicion, rtt, status_mark};
 use super::state::Member;
 use crate::connection::RetryJoin;
 use crate::kind::column::Value;
@@ -16,11 +16,11 @@ use crate::kind::detail::{Detail, DetailRequest, Field, duration_text};
 use crate::lookup::Lookup;
 use crate::model::Model;
 use crate::model::agent::Agent;
+use crate::msg::KindId;
 use crate::msg::Source;
 use crate::subjects::checks::kind::CHECKS;
 use crate::subjects::events::node_log::log_ref;
 use crate::subjects::instances::kind::instance_ref;
-use crate::msg::KindId;
 
 /// The most failing checks of a node that are listed. Further ones are only counted.
 const CHECKS_MAX: usize = 20;

@@ -25,9 +25,9 @@ use crate::kind::pane::PaneSpec;
 use crate::kind::verb::ListVerb;
 use crate::model::Model;
 use crate::model::table_state::TableState;
+use crate::msg::KindId;
 use crate::msg::{Screen, Source};
 use crate::subjects::catalog::nodes::CATALOG_NODES;
-use crate::msg::KindId;
 
 pub static MEMBERS: ObjectKind = ObjectKind {
     sources: &[Source::Members, Source::Coordinates, Source::Registrations],
@@ -288,8 +288,8 @@ pub fn describe_suspicion(model: &Model, suspicion: &Suspicion, text: fn(&'stati
         let expected = &suspicion.expected;
         notes.push(fill(text("{count} of {expected} confirmed"), &[("count", count), ("expected", expected)]));
     }
-    if let Some(at) = suspicion.fails_at.filter(|at| *at > model.now) {
-        let seconds = at.micros_since(model.now).div_ceil(1_000_000);
+    if let Some(at) = suspicion.fails_at.filter(|at| *at > model.cluster.now) {
+        let seconds = at.micros_since(model.cluster.now).div_ceil(1_000_000);
         notes.push(fill(text("fails in {seconds}s"), &[("seconds", &seconds)]));
     }
     if suspicion.is_refused {

@@ -9,23 +9,23 @@ use shared_i18n::t;
 use shared_time::WallTime;
 
 use super::state::{Member, MemberChange, Suspicion};
-use crate::model::Model;
+use crate::model::cluster::Cluster;
 use crate::msg::Source;
 use crate::subjects::events::log_entries;
 use crate::subjects::raft::leadership;
 
 /// Applies a member event of the stream. If `is_logged` is set, another agent has reported the event before, so it is
 /// not logged again.
-pub(crate) fn event(model: &mut Model, time: WallTime, from: &str, event: MemberEvent, is_logged: bool) {
+pub(crate) fn event(cluster: &mut Cluster, time: WallTime, from: &str, event: MemberEvent, is_logged: bool) {
     let change = member_text::change(&event);
-    if let (Some(change), false, false) = (&change, is_logged, model.cluster.is_loading_snapshot) {
-        log_entries::member_event(model, time, from, &event, change);
+    if let (Some(change), false, false) = (&change, is_logged, cluster.is_loading_snapshot) {
+        log_entries::member_event(cluster, time, from, &event, change);
     }
     let MemberReport { state, provenance } = event.report().clone();
     let pool = state.pool;
     let name = state.name.clone();
     match event {
-        MemberEvent::Reaped(_) => return model.cluster.members.remove(pool, &name),
+        MemberEvent::Reaped(_) => return cluster.members.remove(pool, &name),
         // A rejected node, or one whose name conflicts, is not a member.
         MemberEvent::Rejected(_) | MemberEvent::Conflict(_) => return,
         MemberEvent::Present(_) => {
@@ -34,32 +34,32 @@ pub(crate) fn event(model: &mut Model, time: WallTime, from: &str, event: Member
             // when its status changed. For a live member it may be the agent's own start or a change of tags, so it
             // gives only a lower bound of the age.
             if matches!(state.status, MemberStatus::Failed | MemberStatus::Left) {
-                model.cluster.members.put(state, Some(time));
+                cluster.members.put(state, Some(time));
             } else {
-                model.cluster.members.put_found(state, time);
+                cluster.members.put_found(state, time);
             }
-            model.cluster.members.set_suspicion(pool, &name, suspicion);
+            cluster.members.set_suspicion(pool, &name, suspicion);
             return;
         }
         _ => {}
     }
     let is_server = pool == Pool::Lan && member::is_server(&state);
     if is_server && matches!(state.status, MemberStatus::Failed | MemberStatus::Left) {
-        leadership::gone_by_gossip(model, time, &name, state.status);
+        leadership::gone_by_gossip(cluster, time, &name, state.status);
     }
     if pool == Pool::Lan {
         let is_refuted = matches!(event, MemberEvent::Refuted(_));
-        model.cluster.network.observe(time, &state, &provenance, is_refuted);
+        cluster.network.observe(time, &state, &provenance, is_refuted);
     }
     let suspicion = suspicion(time, &state, &provenance);
-    model.cluster.members.put(state, Some(time));
-    model.cluster.members.set_suspicion(pool, &name, suspicion);
+    cluster.members.put(state, Some(time));
+    cluster.members.set_suspicion(pool, &name, suspicion);
     if let Some(change) = change.filter(|_| !event.changes_only_tags()) {
         let MemberChangeText { mark, word, text } = change;
         let change = MemberChange { at: time, mark, word: word.to_owned(), text };
         let note = (!change.text.is_empty()).then(|| change.sentence());
-        model.cluster.members.set_note(pool, &name, note);
-        model.cluster.members.record_change(pool, &name, change);
+        cluster.members.set_note(pool, &name, note);
+        cluster.members.record_change(pool, &name, change);
     }
 }
 
@@ -78,8 +78,8 @@ fn later(time: WallTime, ms: u64) -> WallTime {
 }
 
 /// Records a status change found by polling. `before` is `None` for a new member.
-pub(crate) fn status_polled(model: &mut Model, at: WallTime, pool: Pool, name: &str, before: Option<MemberStatus>) {
-    let Some(member) = model.cluster.members.find(pool, name) else { return };
+pub(crate) fn status_polled(cluster: &mut Cluster, at: WallTime, pool: Pool, name: &str, before: Option<MemberStatus>) {
+    let Some(member) = cluster.members.find(pool, name) else { return };
     let state = member.state.clone();
     let status = state.status;
     let word = match (before, status) {
@@ -88,29 +88,25 @@ pub(crate) fn status_polled(model: &mut Model, at: WallTime, pool: Pool, name: &
         (_, status) => status_word(status),
     };
     let text = before.map_or(String::new(), |before| t!("was {status}", status = status_word(before)));
-    model.cluster.members.record_change(
-        pool,
-        name,
-        MemberChange { at, mark: status.into(), word: word.to_owned(), text },
-    );
+    cluster.members.record_change(pool, name, MemberChange { at, mark: status.into(), word: word.to_owned(), text });
     // Log the change here only for the WAN pool, or if the agent's log cannot be read. Otherwise that log reports the
     // same change, together with its cause.
-    if pool == Pool::Wan || model.cluster.poll_errors.contains_key(&Source::Monitor) {
-        let reporter = model.cluster.agent_node().to_owned();
+    if pool == Pool::Wan || cluster.poll_errors.contains_key(&Source::Monitor) {
+        let reporter = cluster.agent_node().to_owned();
         let pool = pool_suffix(pool);
-        log_entries::member(model, at, &reporter, &state, Mark::from(status), format!("{name}{pool} {word}"));
+        log_entries::member(cluster, at, &reporter, &state, Mark::from(status), format!("{name}{pool} {word}"));
     }
 }
 
 /// Logs that a member is no longer listed.
-pub(crate) fn unlisted(model: &mut Model, at: WallTime, member: &Member) {
-    let reporter = model.cluster.agent_node().to_owned();
+pub(crate) fn unlisted(cluster: &mut Cluster, at: WallTime, member: &Member) {
+    let reporter = cluster.agent_node().to_owned();
     let pool = pool_suffix(member.state.pool);
     let text = t!("{name}{pool} is no longer listed", name = member.state.name, pool);
-    log_entries::member(model, at, &reporter, &member.state, Mark::Quiet, text);
+    log_entries::member(cluster, at, &reporter, &member.state, Mark::Quiet, text);
 }
 
 /// Records a change of a LAN member from a log line.
-pub(crate) fn log_line(model: &mut Model, of: &str, at: WallTime, mark: Mark, word: &str, text: String) {
-    model.cluster.members.record_change(Pool::Lan, of, MemberChange { at, mark, word: word.to_owned(), text });
+pub(crate) fn log_line(cluster: &mut Cluster, of: &str, at: WallTime, mark: Mark, word: &str, text: String) {
+    cluster.members.record_change(Pool::Lan, of, MemberChange { at, mark, word: word.to_owned(), text });
 }

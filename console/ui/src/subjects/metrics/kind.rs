@@ -8,8 +8,8 @@ use super::view;
 use crate::kind::ObjectKind;
 use crate::kind::pane::PaneSpec;
 use crate::kind::verb::ListVerb;
-use crate::msg::{Screen, Source};
 use crate::msg::KindId;
+use crate::msg::{Screen, Source};
 
 const FIELDS: [&str; CHARTS.len() + 2] = {
     let mut names = ["node"; CHARTS.len() + 2];

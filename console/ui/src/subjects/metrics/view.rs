@@ -30,7 +30,7 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     if nodes.is_empty() {
         return placeholder::draw(scene, area, &placeholder::reason(scene, Source::Metrics, false, false, ""), buf);
     }
-    let span = format::age_whole(model.cluster.metrics.span_us(model.now));
+    let span = format::age_whole(model.cluster.metrics.span_us(model.cluster.now));
     let head = match nodes.as_slice() {
         [node] => t!("last {span} of {node}", span, node),
         nodes => {
@@ -74,7 +74,7 @@ fn is_measured(model: &Model, chart: &Chart) -> bool {
         Measurer::AnyAgent => true,
         Measurer::Server => nodes.any(|node| cluster.members.find(Pool::Lan, node).is_none_or(Member::is_server)),
         Measurer::Leader => {
-            let has_values = cluster.metrics.value(chart, WallTime::from_micros(0), model.now).is_some();
+            let has_values = cluster.metrics.value(chart, WallTime::from_micros(0), model.cluster.now).is_some();
             has_values || nodes.any(|node| cluster.raft.leader_name() == Some(node))
         }
     }
@@ -83,9 +83,10 @@ fn is_measured(model: &Model, chart: &Chart) -> bool {
 fn panel(scene: Scene<'_>, chart: &Chart, hue: usize, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
     let theme = scene.theme;
-    let span_us = model.cluster.metrics.span_us(model.now).cast_signed();
+    let span_us = model.cluster.metrics.span_us(model.cluster.now).cast_signed();
     let points = i64::from(area.width.saturating_sub(2)) * 2;
-    let time = |point: i64| WallTime::from_micros(model.now.micros() - span_us + span_us * point / points.max(1));
+    let time =
+        |point: i64| WallTime::from_micros(model.cluster.now.micros() - span_us + span_us * point / points.max(1));
     let values: Vec<Option<f64>> =
         (0..points).map(|at| model.cluster.metrics.value(chart, time(at), time(at + 1))).collect();
     let highest = values.iter().flatten().copied().reduce(f64::max);

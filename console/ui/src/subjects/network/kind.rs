@@ -9,9 +9,9 @@ use crate::kind::ObjectKind;
 use crate::kind::object::Location;
 use crate::kind::pane::PaneSpec;
 use crate::model::Model;
+use crate::msg::KindId;
 use crate::msg::Screen;
 use crate::subjects::members::detail::{member_detail, node_lookup};
-use crate::msg::KindId;
 
 /// The most pairs of nodes that are exported. A cluster of thousands of nodes has millions.
 const ROWS_MAX: usize = 50_000;
@@ -39,7 +39,7 @@ pub static SUSPICIONS: ObjectKind = ObjectKind {
         },
         refreshed: |model, page, mode| {
             model.cluster.network.list.mode = mode;
-            model.cluster.network.refresh(&model.cluster.members, model.now, page);
+            model.cluster.network.refresh(&model.cluster.members, model.cluster.now, page);
         },
         ..PaneSpec::DEFAULT
     },

@@ -86,7 +86,7 @@ fn unhealthy_services(model: &Model) -> BTreeMap<String, Instances> {
 pub fn facts<'a>(model: &'a Model, survey: &'a Survey) -> Facts<'a> {
     let members = model.cluster.members.lan();
     let checks = model.cluster.checks.rows().iter().filter_map(|check| {
-        let flaps = if check.since.is_some() { check.flaps(model.now) } else { None };
+        let flaps = if check.since.is_some() { check.flaps(model.cluster.now) } else { None };
         (check.health <= Health::Warning || flaps.is_some()).then(|| CheckReport {
             node: &check.node,
             id: &check.id,
@@ -101,7 +101,7 @@ pub fn facts<'a>(model: &'a Model, survey: &'a Survey) -> Facts<'a> {
         })
     });
     Facts {
-        now: model.now,
+        now: model.cluster.now,
         here: model.cluster.agent_node(),
         verdict: model.cluster.verdict(),
         raft: &model.cluster.raft,

@@ -4,9 +4,8 @@ use shared_cluster::mark::Mark;
 use shared_diagnosis::attention::is_calm;
 
 use crate::model::Model;
-use crate::msg::{Action, Screen};
-use crate::subjects::raft::kind::SERVERS;
 use crate::msg::KindId;
+use crate::msg::{Action, Screen};
 
 /// The subject that comes first on the Overview.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -19,6 +19,7 @@ use crate::kind::pane::PaneSpec;
 use crate::kind::{ObjectKind, Open};
 use crate::model::table_state::TableState;
 use crate::model::{Model, panes};
+use crate::msg::KindId;
 use crate::msg::Screen;
 use crate::subjects::checks::kind::CHECKS;
 use crate::subjects::checks::state::Check;
@@ -26,11 +27,10 @@ use crate::subjects::events::kind::EVENTS;
 use crate::subjects::members::kind::MEMBERS;
 use crate::subjects::services::catalog;
 use crate::subjects::{checks, events};
-use crate::msg::KindId;
 
 pub static ATTENTION: ObjectKind = ObjectKind {
     watch: |model, watch| {
-        if catalog::offers_instances(model) {
+        if catalog::offers_instances(&model.cluster) {
             watch.counted = model.cluster.services.unhealthy_to_count(&model.cluster.checks);
         }
     },

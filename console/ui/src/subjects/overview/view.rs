@@ -12,6 +12,7 @@ use shared_i18n::t;
 use super::focus::{self, Lead};
 use super::kind::ATTENTION;
 use crate::model::panes::{self, Layout};
+use crate::msg::KindId;
 use crate::msg::{Action, Source};
 use crate::subjects::raft::kind::SERVERS;
 use crate::subjects::raft::short_names;
@@ -22,7 +23,6 @@ use crate::view::{Scene, list, placeholder};
 use crate::widget::panel::Panel;
 use crate::widget::table::{Cell, Column, Table};
 use crate::widget::{line, line_right, piece, row};
-use crate::msg::KindId;
 
 /// Width of the impact pane.
 const IMPACT_WIDTH: u16 = 46;

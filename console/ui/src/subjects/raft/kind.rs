@@ -22,10 +22,10 @@ use crate::model::Model;
 use crate::model::pane_heights::{self, Content};
 use crate::model::panes::{self, Layout};
 use crate::model::table_state::TableState;
+use crate::msg::KindId;
 use crate::msg::Screen;
 use crate::subjects::members::detail::{member_detail, node_lookup};
 use crate::subjects::overview;
-use crate::msg::KindId;
 
 /// Entries that a follower may lag behind before autopilot calls it unhealthy. Used while autopilot's configuration
 /// is unknown.
@@ -269,7 +269,7 @@ fn detail(model: &Model) -> Option<Detail> {
         Field::new("Raft ID", row.id.clone()),
         Field::new(t!("address"), row.address.clone()),
         Field::new(t!("role"), wording::role_word(row)),
-        Field::new(t!("reported by"), wording::evidence(row, model.cluster.agent_node(), model.now)),
+        Field::new(t!("reported by"), wording::evidence(row, model.cluster.agent_node(), model.cluster.now)),
         Field::new(t!("vote"), wording::vote_word(row.vote)),
         Field::new(t!("term"), wording::number(row.current(|it| it.term))),
         Field::new(t!("last log"), wording::number(row.current(|it| it.last_log))),

@@ -13,7 +13,7 @@ use shared_time::WallTime;
 
 use super::server_names::{leader_at, member_at};
 use crate::connection::{ConnectionError, ConnectionState};
-use crate::model::Model;
+use crate::model::cluster::Cluster;
 use crate::msg::Effect;
 use crate::subjects::events::log_entries;
 
@@ -42,14 +42,14 @@ pub struct PublicStatus {
 }
 
 /// Whether the verdict rests only on what the servers tell without a token. Gossip and log positions are then old.
-pub(crate) fn is_only_source(model: &Model) -> bool {
-    is_agent_lost(model) && !model.cluster.discovery.public_status.reports.is_empty()
+pub(crate) fn is_only_source(cluster: &Cluster) -> bool {
+    is_agent_lost(cluster) && !cluster.discovery.public_status.reports.is_empty()
 }
 
 /// Whether the agent in use is lost. A refused token does not count, because the banner then asks for another one.
-fn is_agent_lost(model: &Model) -> bool {
+fn is_agent_lost(cluster: &Cluster) -> bool {
     let is_loss = |error: &ConnectionError| !error.needs_token();
-    match model.cluster.agent().map(|agent| &agent.connection) {
+    match cluster.agent().map(|agent| &agent.connection) {
         Some(ConnectionState::Lost { error, .. }) => is_loss(error),
         Some(ConnectionState::Connecting { after, .. }) => after.as_ref().is_some_and(is_loss),
         _ => false,
@@ -58,118 +58,117 @@ fn is_agent_lost(model: &Model) -> bool {
 
 /// Whether the verdict needs the servers' public status. It does from the loss of the agent in use until that agent is
 /// back and knows the leader again.
-fn is_needed(model: &Model) -> bool {
-    let leader_view = model.cluster.agent().and_then(|agent| agent.leader_view.as_ref());
-    let has_leader = leader_view.is_some_and(|it| it.is_current(model.now) && it.report.leader.is_some());
-    let was_needed = !model.cluster.discovery.public_status.reports.is_empty();
-    is_agent_lost(model) || was_needed && model.cluster.is_live() && !has_leader
+fn is_needed(cluster: &Cluster) -> bool {
+    let leader_view = cluster.agent().and_then(|agent| agent.leader_view.as_ref());
+    let has_leader = leader_view.is_some_and(|it| it.is_current(cluster.now) && it.report.leader.is_some());
+    let was_needed = !cluster.discovery.public_status.reports.is_empty();
+    is_agent_lost(cluster) || was_needed && cluster.is_live() && !has_leader
 }
 
 /// Whether the agent in use is one of several servers, and the console has no other agent to switch to if it fails.
-pub(crate) fn lacks_standby(model: &Model) -> bool {
-    let cluster = &model.cluster;
+pub(crate) fn lacks_standby(cluster: &Cluster) -> bool {
     let is_at_one_server = cluster.identity().is_some_and(|identity| identity.server)
         && cluster.agent().is_some_and(|agent| !agent.is_balancer());
     is_at_one_server && cluster.raft.peers.len() > 1 && !cluster.has_other_agent()
 }
 
 /// The effect that starts the next round of requests, if one is due.
-pub(crate) fn ask(model: &mut Model) -> Option<Effect> {
-    let discovery = &model.cluster.discovery;
+pub(crate) fn ask(cluster: &mut Cluster) -> Option<Effect> {
+    let discovery = &cluster.discovery;
     let is_searching = discovery.attempts.values().any(|attempt| attempt.is_running);
-    let pause_us = if is_needed(model) {
+    let pause_us = if is_needed(cluster) {
         PAUSE_US
-    } else if model.cluster.is_live() && lacks_standby(model) && !is_searching {
+    } else if cluster.is_live() && lacks_standby(cluster) && !is_searching {
         STANDBY_PAUSE_US
     } else {
         return None;
     };
     let status = &discovery.public_status;
-    let is_due = !status.is_asking && status.answered_at.is_none_or(|at| model.now.micros_since(at) >= pause_us);
+    let is_due = !status.is_asking && status.answered_at.is_none_or(|at| cluster.now.micros_since(at) >= pause_us);
     if !is_due {
         return None;
     }
-    let servers = others(model);
+    let servers = others(cluster);
     if servers.is_empty() {
         return None;
     }
-    model.cluster.discovery.public_status.is_asking = true;
-    Some(Effect::AskPublicStatus { like: model.cluster.active, servers })
+    cluster.discovery.public_status.is_asking = true;
+    Some(Effect::AskPublicStatus { like: cluster.active, servers })
 }
 
 /// The Raft addresses of the other servers whose public status can be requested. Servers that share a host are left
 /// out, because a response does not say which server it comes from.
-fn others(model: &Model) -> Vec<String> {
-    let peers = &model.cluster.raft.peers;
+fn others(cluster: &Cluster) -> Vec<String> {
+    let peers = &cluster.raft.peers;
     let is_alone_on_host = |peer: &&Peer| {
         peers.iter().filter(|it| address::host(&it.address) == address::host(&peer.address)).count() == 1
     };
-    let is_other = |peer: &&Peer| peer.node.is_empty() || peer.node != model.cluster.agent_node();
+    let is_other = |peer: &&Peer| peer.node.is_empty() || peer.node != cluster.agent_node();
     peers.iter().filter(is_alone_on_host).filter(is_other).map(|peer| peer.address.clone()).collect()
 }
 
 /// Applies the responses of one round of status requests. `statuses` lacks the servers that did not answer.
-pub(crate) fn answered(model: &mut Model, at: WallTime, statuses: &[ServerStatus]) -> bool {
-    model.now = model.now.max(at);
-    let mut reports: Vec<Report> = statuses.iter().filter_map(|status| report(model, at, status)).collect();
+pub(crate) fn answered(cluster: &mut Cluster, at: WallTime, statuses: &[ServerStatus]) -> bool {
+    cluster.now = cluster.now.max(at);
+    let mut reports: Vec<Report> = statuses.iter().filter_map(|status| report(cluster, at, status)).collect();
     let answering: Vec<String> = reports.iter().map(|report| report.node.clone()).collect();
-    let is_first = model.cluster.discovery.public_status.answering.is_none();
-    if is_first && !answering.is_empty() && model.cluster.has_access_control() && lacks_standby(model) {
+    let is_first = cluster.discovery.public_status.answering.is_none();
+    if is_first && !answering.is_empty() && cluster.has_access_control() && lacks_standby(cluster) {
         let text = t!(
             "Without a token, {names} report only who leads. They get the token with D or --send-token, or over https:// if --ca-file verifies them as servers of this datacenter",
             names = answering.join(", ")
         );
-        log_entries::console(model, at, Mark::Quiet, text);
+        log_entries::console(cluster, at, Mark::Quiet, text);
     }
-    if !is_needed(model) {
+    if !is_needed(cluster) {
         reports.clear();
     }
-    if reports.is_empty() && is_only_source(model) {
-        model.cluster.raft.connection_lost(at);
+    if reports.is_empty() && is_only_source(cluster) {
+        cluster.raft.connection_lost(at);
     }
-    model.cluster.discovery.public_status =
+    cluster.discovery.public_status =
         PublicStatus { answering: Some(answering), reports, answered_at: Some(at), is_asking: false };
-    if is_only_source(model) {
+    if is_only_source(cluster) {
         // Forget the term, which the public status lacks: an election may have ended the last known one.
-        model.cluster.raft.term = None;
+        cluster.raft.term = None;
     }
     true
 }
 
 /// Converts a server's public status to a report. `None` if an agent of another cluster has answered.
-fn report(model: &Model, at: WallTime, status: &ServerStatus) -> Option<Report> {
-    let Peer { id, node, .. } = model.cluster.raft.peer_at(&status.server)?.clone();
+fn report(cluster: &Cluster, at: WallTime, status: &ServerStatus) -> Option<Report> {
+    let Peer { id, node, .. } = cluster.raft.peer_at(&status.server)?.clone();
     if !status.peers.contains(&status.server) {
         return None;
     }
-    let before = model.cluster.discovery.public_status.reports.iter().find(|report| report.id == id);
+    let before = cluster.discovery.public_status.reports.iter().find(|report| report.id == id);
     let mut report = before.cloned().unwrap_or(Report { id, node, changed_at: at, ..Report::default() });
-    let leader = (!status.leader.is_empty()).then(|| leader_at(model, status.leader.clone()));
-    report.set_leader(leader.map(|leader| model.cluster.raft.completed(leader)), at);
-    report.peers = status.peers.iter().map(|address| peer_at(model, address)).collect();
+    let leader = (!status.leader.is_empty()).then(|| leader_at(cluster, status.leader.clone()));
+    report.set_leader(leader.map(|leader| cluster.raft.completed(leader)), at);
+    report.peers = status.peers.iter().map(|address| peer_at(cluster, address)).collect();
     report.at = at;
     Some(report)
 }
 
 /// The peer at a Raft address, from the configuration or else from gossip. The public list of peers does not say
 /// whether a new server has a vote.
-fn peer_at(model: &Model, address: &str) -> Peer {
-    let member = || member_at(model, address).map(|member| LanMember { state: &member.state, since: None }.to_peer());
+fn peer_at(cluster: &Cluster, address: &str) -> Peer {
+    let member = || member_at(cluster, address).map(|member| LanMember { state: &member.state, since: None }.to_peer());
     let unnamed = || Peer { id: address.to_owned(), address: address.to_owned(), ..Peer::default() };
-    model.cluster.raft.peer_at(address).cloned().or_else(member).unwrap_or_else(unnamed)
+    cluster.raft.peer_at(address).cloned().or_else(member).unwrap_or_else(unnamed)
 }
 
 /// Drops the reports from the servers' public status once the verdict no longer needs them.
-pub(super) fn expire(model: &mut Model) {
-    if !is_needed(model) {
-        model.cluster.discovery.public_status.reports.clear();
+pub(super) fn expire(cluster: &mut Cluster) {
+    if !is_needed(cluster) {
+        cluster.discovery.public_status.reports.clear();
     }
 }
 
 /// The reports from the servers' public status. HashiCorp's followers name a dead leader for seconds, so a leader with
 /// a closed Raft port does not count.
-pub(super) fn reports(model: &Model) -> impl Iterator<Item = Report> {
-    let discovery = &model.cluster.discovery;
+pub(super) fn reports(cluster: &Cluster) -> impl Iterator<Item = Report> {
+    let discovery = &cluster.discovery;
     let is_closed = move |id: &String| discovery.raft_ports.get(id).is_some_and(Option::is_some);
     discovery.public_status.reports.iter().cloned().map(move |mut report| {
         report.leader.take_if(|leader| leader.id.as_ref().is_some_and(is_closed));
@@ -179,25 +178,25 @@ pub(super) fn reports(model: &Model) -> impl Iterator<Item = Report> {
 
 /// Logs a change of the leader that the public status shows, since no agent's events report it now. `before` is the
 /// name of the previous leader.
-pub(super) fn log_change(model: &mut Model, before: Option<&str>) {
-    let leader = model.cluster.raft.leader_name().map(str::to_owned);
+pub(super) fn log_change(cluster: &mut Cluster, before: Option<&str>) {
+    let leader = cluster.raft.leader_name().map(str::to_owned);
     match (leader.as_deref(), before) {
         (Some(name), _) if before != Some(name) => {
-            log_entries::raft(model, model.now, "console", Mark::Leader, t!("{name} leads now", name));
+            log_entries::raft(cluster, cluster.now, "console", Mark::Leader, t!("{name} leads now", name));
         }
-        (None, Some(name)) => log_entries::leader_lost(model, model.now, "console", name, ""),
+        (None, Some(name)) => log_entries::leader_lost(cluster, cluster.now, "console", name, ""),
         _ => {}
     }
 }
 
 /// The rows of the servers. While the public status is the only source, the last data of the lost agent are left out,
 /// because they would count a dead server as up.
-pub(crate) fn server_rows(model: &Model) -> Vec<ServerRow> {
-    let raft = &model.cluster.raft;
-    if is_only_source(model) {
+pub(crate) fn server_rows(cluster: &Cluster) -> Vec<ServerRow> {
+    let raft = &cluster.raft;
+    if is_only_source(cluster) {
         let current = ObservedRaft { progress: Default::default(), ..raft.observed.clone() };
         return server::rows(&current, &raft.elections, std::iter::empty());
     }
-    let members = model.cluster.members.lan().map(|member| LanMember { state: &member.state, since: member.since });
+    let members = cluster.members.lan().map(|member| LanMember { state: &member.state, since: member.since });
     server::rows(raft, &raft.elections, members)
 }

@@ -5,38 +5,38 @@ use shared_cluster::raft::LeaderInfo;
 use shared_cluster::server::LanMember;
 use shared_events::{ElectionEvent, ElectionRecord};
 
-use crate::model::Model;
+use crate::model::cluster::Cluster;
 use crate::subjects::members::state::Member;
 
 /// Node name of this Raft ID, or the ID itself if unknown.
-pub(crate) fn resolve(model: &Model, given: String) -> String {
-    let peer = model.cluster.raft.peer(&given).map(|peer| &peer.node).filter(|node| !node.is_empty());
-    let member = || model.cluster.members.by_id(&given).map(|member| &member.state.name);
+pub(crate) fn resolve(cluster: &Cluster, given: String) -> String {
+    let peer = cluster.raft.peer(&given).map(|peer| &peer.node).filter(|node| !node.is_empty());
+    let member = || cluster.members.by_id(&given).map(|member| &member.state.name);
     peer.or_else(member).cloned().unwrap_or(given)
 }
 
 /// The leader with this Raft address, named by gossip if the configuration does not have it.
-pub(crate) fn leader_at(model: &Model, address: String) -> LeaderInfo {
-    let is_configured = model.cluster.raft.peer_at(&address).is_some();
-    let member = if is_configured { None } else { member_at(model, &address) };
+pub(crate) fn leader_at(cluster: &Cluster, address: String) -> LeaderInfo {
+    let is_configured = cluster.raft.peer_at(&address).is_some();
+    let member = if is_configured { None } else { member_at(cluster, &address) };
     let id = member.and_then(Member::id).map(str::to_owned);
     let node = member.map(|it| it.state.name.clone());
     LeaderInfo { id, node, address: Some(address), ..LeaderInfo::default() }
 }
 
 /// The only server member with this Raft address. `None` if several members share the address.
-pub(crate) fn member_at<'a>(model: &'a Model, address: &str) -> Option<&'a Member> {
+pub(crate) fn member_at<'a>(cluster: &'a Cluster, address: &str) -> Option<&'a Member> {
     let is_at = |member: &&Member| LanMember { state: &member.state, since: None }.to_peer().address == address;
-    let mut found = model.cluster.members.lan().filter(|member| member.is_server()).filter(is_at);
+    let mut found = cluster.members.lan().filter(|member| member.is_server()).filter(is_at);
     let first = found.next()?;
     found.next().is_none().then_some(first)
 }
 
-pub(crate) fn resolve_in_event(model: &Model, event: ElectionEvent) -> ElectionEvent {
+pub(crate) fn resolve_in_event(cluster: &Cluster, event: ElectionEvent) -> ElectionEvent {
     use ElectionEvent::{
         Ended, FirstCommit, HeartbeatLost, Past, Started, SteppedDown, VoteAsked, VoteGranted, VoteRefused,
     };
-    let name = |given: String| resolve(model, given);
+    let name = |given: String| resolve(cluster, given);
     let record = |record: ElectionRecord| ElectionRecord {
         candidate: name(record.candidate),
         votes: record.votes.into_iter().map(|(voter, answer)| (name(voter), answer)).collect(),

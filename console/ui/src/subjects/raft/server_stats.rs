@@ -10,7 +10,7 @@ use shared_time::WallTime;
 use super::leader_view::LeaderView;
 use super::{leadership, server_names};
 use crate::connection::{AgentId, AgentKind};
-use crate::model::Model;
+use crate::model::cluster::Cluster;
 use crate::subjects::events::log_entries;
 
 /// For this long, a server's log position from autopilot is preferred to the server's own newer reports. Autopilot
@@ -35,38 +35,38 @@ fn role(stats: &Stats) -> Option<Role> {
 
 /// Applies the Raft state of the agent in use, unless it is a Quorate agent. These stream their state; the polled
 /// answer may be older than the stream, and its lower term must not be taken for lost data.
-pub(crate) fn active(model: &mut Model, agent: AgentId, at: WallTime, stats: &Stats) {
-    if model.cluster.agent().is_some_and(|agent| agent.kind == Some(AgentKind::Quorate)) {
+pub(crate) fn active(cluster: &mut Cluster, agent: AgentId, at: WallTime, stats: &Stats) {
+    if cluster.agent().is_some_and(|agent| agent.kind == Some(AgentKind::Quorate)) {
         return;
     }
-    let node = model.cluster.agent_node().to_owned();
+    let node = cluster.agent_node().to_owned();
     let term = number(stats, "term");
-    if term.is_some_and(|term| model.cluster.raft.has_term_regressed(&node, term)) {
-        let peers = std::mem::take(&mut model.cluster.raft.peers);
-        log_entries::other_cluster(model, at, &peers);
-        model.cluster.raft.configure(peers);
+    if term.is_some_and(|term| cluster.raft.has_term_regressed(&node, term)) {
+        let peers = std::mem::take(&mut cluster.raft.peers);
+        log_entries::other_cluster(cluster, at, &peers);
+        cluster.raft.configure(peers);
     }
-    let local = &mut model.cluster.raft.local;
+    let local = &mut cluster.raft.local;
     (local.node, local.term) = (node, term);
     local.last_log = number(stats, "last_log_index");
     local.commit = number(stats, "commit_index");
     local.applied = number(stats, "applied_index");
     local.snapshot = number(stats, "last_snapshot_index");
     local.role = role(stats);
-    report(model, agent, at, stats);
+    report(cluster, agent, at, stats);
 }
 
 /// Applies the state of a server that is not in use.
-pub(crate) fn other(model: &mut Model, agent: AgentId, at: WallTime, stats: &Stats) -> bool {
-    report(model, agent, at, stats);
-    let node = model.cluster.node_of(agent).to_owned();
-    let Some(id) = model.cluster.raft.peers.iter().find(|peer| peer.node == node).map(|peer| peer.id.clone()) else {
+pub(crate) fn other(cluster: &mut Cluster, agent: AgentId, at: WallTime, stats: &Stats) -> bool {
+    report(cluster, agent, at, stats);
+    let node = cluster.node_of(agent).to_owned();
+    let Some(id) = cluster.raft.peers.iter().find(|peer| peer.node == node).map(|peer| peer.id.clone()) else {
         return true;
     };
-    let known = model.cluster.raft.progress.get(&id).map(|progress| progress.seen);
+    let known = cluster.raft.progress.get(&id).map(|progress| progress.seen);
     let is_current = known.is_some_and(|seen| at.micros_since(seen) < AUTOPILOT_US);
     let seen = if is_current { known.unwrap_or(at) } else { at };
-    let progress = model.cluster.raft.progress_mut(&id, seen);
+    let progress = cluster.raft.progress_mut(&id, seen);
     if !is_current {
         progress.term = number(stats, "term");
         progress.last_log = number(stats, "last_log_index");
@@ -88,32 +88,31 @@ fn silence_ms(stats: &Stats) -> Option<u64> {
 }
 
 /// Updates the server's report about its leader from its Raft state.
-fn report(model: &mut Model, agent: AgentId, at: WallTime, stats: &Stats) {
+fn report(cluster: &mut Cluster, agent: AgentId, at: WallTime, stats: &Stats) {
     let term = number(stats, "term");
     let address = stats.get("leader_addr");
     if let Some(address) = address {
         let leader =
-            (!address.is_empty()).then(|| LeaderInfo { term, ..server_names::leader_at(model, address.clone()) });
-        leadership::named(model, agent, at, leader);
+            (!address.is_empty()).then(|| LeaderInfo { term, ..server_names::leader_at(cluster, address.clone()) });
+        leadership::named(cluster, agent, at, leader);
     }
     // Update the rest of the report, and keep its leader: a state that does not mention the leader does not say that
     // there is none.
-    if let Some(LeaderView { report, .. }) = model.cluster.agent_mut(agent).and_then(|agent| agent.leader_view.as_mut())
-    {
+    if let Some(LeaderView { report, .. }) = cluster.agent_mut(agent).and_then(|agent| agent.leader_view.as_mut()) {
         (report.term, report.role, report.contact_ms) = (term, role(stats), silence_ms(stats));
         report.peers = stats.get("latest_configuration").map_or_else(Vec::new, |text| configuration(text));
     }
-    if !model.cluster.knows_node(model.cluster.node_of(agent)) && agent != model.cluster.active {
+    if !cluster.knows_node(cluster.node_of(agent)) && agent != cluster.active {
         return;
     }
-    term.into_iter().for_each(|term| model.cluster.raft.observe_term(term));
+    term.into_iter().for_each(|term| cluster.raft.observe_term(term));
     // Consul: a vote, or the end of a server's own leadership, also counts as contact. So the contact time of a server
     // without a leader is used only if no other is known.
-    if address.is_none_or(|address| !address.is_empty()) || model.cluster.raft.leader_contact.latest().is_none() {
-        leader_contact(model, at, stats);
+    if address.is_none_or(|address| !address.is_empty()) || cluster.raft.leader_contact.latest().is_none() {
+        leader_contact(cluster, at, stats);
     }
-    leadership::settle(model);
-    unlogged_election(model);
+    leadership::settle(cluster);
+    unlogged_election(cluster);
 }
 
 /// Parses the Raft configuration as Consul prints it: `[{Suffrage:Voter ID:… Address:…} …]`.
@@ -128,16 +127,16 @@ fn configuration(text: &str) -> Vec<Peer> {
 }
 
 /// Records when this server last heard from a leader.
-fn leader_contact(model: &mut Model, at: WallTime, stats: &Stats) {
+fn leader_contact(cluster: &mut Cluster, at: WallTime, stats: &Stats) {
     let Some(silent_ms) = silence_ms(stats) else { return };
     let silent_us = i64::try_from(silent_ms.saturating_mul(1_000)).unwrap_or(i64::MAX);
-    model.cluster.raft.leader_contact.record(WallTime::from_micros(at.micros().saturating_sub(silent_us)));
+    cluster.raft.leader_contact.record(WallTime::from_micros(at.micros().saturating_sub(silent_us)));
 }
 
 /// Adds an election for an observed change of leader that has none, as when the winner's log is not read. The votes of
 /// such an election are unknown.
-fn unlogged_election(model: &mut Model) {
-    let raft = &mut model.cluster.raft;
+fn unlogged_election(cluster: &mut Cluster) {
+    let raft = &mut cluster.raft;
     let Some(LeaderInfo { term: Some(term), since: Some(since), node: Some(leader), .. }) = raft.leader_info().cloned()
     else {
         return;

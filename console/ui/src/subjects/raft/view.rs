@@ -93,7 +93,7 @@ fn contact_line(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         }
     }
     if let Some(sync_times) = sync_times {
-        let age = sync_times.age_us(model.now).map(format::age_whole);
+        let age = sync_times.age_us(model.cluster.now).map(format::age_whole);
         let age = age.map_or(String::new(), |age| t!(", {age} ago", age));
         let mean = format::rtt(sync_times.mean_us);
         let max = format::rtt(sync_times.max_us);
@@ -141,7 +141,7 @@ pub(crate) fn timeline(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let timeline = &model.cluster.raft.timeline;
     // Centred on the selected election, if the list of elections has the focus.
     let selected = if model.focused() == &ELECTIONS { model.cluster.raft.elections.selected() } else { None };
-    let window = Window::of(timeline, model.now, model.place.span, selected.map(|election| election.at));
+    let window = Window::of(timeline, model.cluster.now, model.place.span, selected.map(|election| election.at));
     let faint = theme.part(Part::Faint);
     let mut title = vec![piece(t!("Leadership"), theme.part(Part::Strong))];
     let span = match window.span_us() {
@@ -153,7 +153,7 @@ pub(crate) fn timeline(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
             t!("  {span} around election {term}", span, term = election.term)
         }
         _ if model.playhead.is_some() => {
-            t!("  {span} until {time}", span, time = format::clock(model.now, model.setup.utc_offset_s))
+            t!("  {span} until {time}", span, time = format::clock(model.cluster.now, model.setup.utc_offset_s))
         }
         _ => t!("  last {span}", span),
     };
@@ -169,7 +169,7 @@ pub(crate) fn timeline(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     // The legend has the mark of a failure only if the timeline has one, so that a healthy cluster shows no colour of
     // failure.
     let has_failure = timeline
-        .recent_nodes(model.now, usize::MAX)
+        .recent_nodes(model.cluster.now, usize::MAX)
         .into_iter()
         .flat_map(|(_, row)| row)
         .any(|it| it.phase == Phase::Down);
@@ -185,14 +185,14 @@ pub(crate) fn timeline(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     if timeline.is_empty() {
         return placeholder::draw(scene, inner, &placeholder::waiting(scene), buf);
     }
-    let servers = timeline.recent_count(model.now);
+    let servers = timeline.recent_count(model.cluster.now);
     let room = inner.height.saturating_sub(u16::try_from(servers).unwrap_or(u16::MAX));
     TimelineView {
         theme,
         short_name: &|node| short_names::without_domain(model, node, scene.ellipsis()).into_owned(),
         timeline,
         window,
-        now: model.now,
+        now: model.cluster.now,
         utc_offset_s: model.setup.utc_offset_s,
         is_present: model.playhead.is_none(),
         with_leader: room >= 3 && servers > 1,
@@ -208,7 +208,8 @@ pub(crate) fn elections(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let elections = &model.cluster.raft.elections;
     let wins = model.cluster.raft.timeline.wins();
     // Without a token, the servers name a new leader but neither its term nor its votes.
-    let misses_newest = public_status::is_only_source(model) && wins.last().is_some_and(|win| win.term.is_none());
+    let misses_newest =
+        public_status::is_only_source(&model.cluster) && wins.last().is_some_and(|win| win.term.is_none());
     let shows_wins = misses_newest || elections.is_empty() && !wins.is_empty();
     let count = if shows_wins { wins.len() } else { elections.len() };
     let mut title =
@@ -232,7 +233,7 @@ fn leader_changes(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     for (at, win) in (0..area.height).zip(model.cluster.raft.timeline.wins().iter().rev()) {
         let pieces = [
             piece(format!(" {} ", theme.glyph(Mark::Leader)), theme.mark(Mark::Leader)),
-            piece(format::when(win.at, model.now, model.setup.utc_offset_s), theme.part(Part::Faint)),
+            piece(format::when(win.at, model.cluster.now, model.setup.utc_offset_s), theme.part(Part::Faint)),
             piece(t!("  {name} became leader", name = win.node), theme.part(Part::Text)),
             piece(t!("; only the servers know the votes"), theme.part(Part::Faint)),
         ];

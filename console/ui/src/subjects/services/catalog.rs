@@ -14,31 +14,29 @@ use shared_time::WallTime;
 use crate::connection::AgentKind;
 use crate::kind::ObjectKind;
 use crate::model::Model;
+use crate::model::cluster::Cluster;
 use crate::msg::{CatalogWatch, Effect, PollError, Screen, ServerKind, Source};
 use crate::polled::{CheckAges, InstanceEntry};
 use crate::subjects::checks::state::{Check, CheckDefinition, CheckKey};
 use crate::subjects::events::log_entries::{self, StatusChange};
 use crate::subjects::instances::state::{Instance, InstanceCheck, arrange};
 
-pub(crate) fn services(model: &mut Model, mut services: BTreeMap<String, Vec<String>>) {
+pub(crate) fn services(cluster: &mut Cluster, mut services: BTreeMap<String, Vec<String>>) {
     // Sort the tags, which Consul returns in random order.
     services.values_mut().for_each(|tags| tags.sort_unstable());
-    model.cluster.services.replace(services);
+    cluster.services.replace(services);
     // Store the known instances of the selected service in its row. They may have arrived before the list of service
     // names, and are not requested again.
-    if model.cluster.instances.known && model.playhead.is_none() {
-        model
-            .cluster
-            .services
-            .set_registrations(&model.cluster.instances.service, &model.cluster.instances.shared_rows());
+    if cluster.instances.known && !cluster.is_past {
+        cluster.services.set_registrations(&cluster.instances.service, &cluster.instances.shared_rows());
     }
 }
 
 /// Stores the instances of a service, and shows those of the selected one.
-pub(crate) fn instances(model: &mut Model, service: &str, rows: Arc<Vec<Instance>>) {
-    model.cluster.services.set_registrations(service, &rows);
-    if model.cluster.instances.service == service {
-        model.cluster.instances.replace(rows);
+pub(crate) fn instances(cluster: &mut Cluster, service: &str, rows: Arc<Vec<Instance>>) {
+    cluster.services.set_registrations(service, &rows);
+    if cluster.instances.service == service {
+        cluster.instances.replace(rows);
     }
 }
 
@@ -98,49 +96,49 @@ fn definition(definition: &Value) -> CheckDefinition {
     }
 }
 
-pub(crate) fn apply_check_diff(model: &mut Model, at: WallTime, changed: Vec<Arc<Check>>, removed: &[CheckKey]) {
+pub(crate) fn apply_check_diff(cluster: &mut Cluster, at: WallTime, changed: Vec<Arc<Check>>, removed: &[CheckKey]) {
     let mut outdated: HashSet<_> = removed.iter().map(|(node, id)| (node, id)).collect();
     outdated.extend(changed.iter().map(|check| (&check.node, &check.id)));
-    let kept = model.cluster.checks.rows().iter().filter(|old| !outdated.contains(&(&old.node, &old.id)));
+    let kept = cluster.checks.rows().iter().filter(|old| !outdated.contains(&(&old.node, &old.id)));
     let mut rows: Vec<_> = kept.cloned().collect();
     rows.extend(changed);
-    checks(model, at, rows);
+    checks(cluster, at, rows);
 }
 
-pub(crate) fn checks(model: &mut Model, at: WallTime, rows: Vec<Arc<Check>>) {
-    let drained = Arc::clone(&model.cluster.checks.maintenance);
-    let changed = model.cluster.checks.replace(rows, at);
-    if model.cluster.checks.maintenance != drained {
-        model.cluster.members.table.invalidate();
+pub(crate) fn checks(cluster: &mut Cluster, at: WallTime, rows: Vec<Arc<Check>>) {
+    let drained = Arc::clone(&cluster.checks.maintenance);
+    let changed = cluster.checks.replace(rows, at);
+    if cluster.checks.maintenance != drained {
+        cluster.members.table.invalidate();
     }
-    model.cluster.services.recount();
+    cluster.services.recount();
     // Sort the instances again, because they can be ordered by the time of their last change.
-    model.cluster.instances.table.invalidate();
+    cluster.instances.table.invalidate();
     for (check, before) in changed {
         let change =
             StatusChange { subject: check.subject(), before: &before, status: &check.status, output: check.cause() };
-        model.cluster.event_log.push(log_entries::status_change(at, &check.node, &change));
+        cluster.event_log.push(log_entries::status_change(at, &check.node, &change));
     }
 }
 
-pub(crate) fn check_ages(model: &mut Model, ages: &CheckAges) {
-    model.cluster.checks.date(ages);
+pub(crate) fn check_ages(cluster: &mut Cluster, ages: &CheckAges) {
+    cluster.checks.date(ages);
     // Sort the instances again, because they can be ordered by the time of their last change.
-    model.cluster.instances.table.invalidate();
+    cluster.instances.table.invalidate();
 }
 
 /// Stores the definition of a check from an event. Its status comes from the catalog.
-pub(crate) fn check_event(model: &mut Model, node: &str, event: &CheckEvent) {
+pub(crate) fn check_event(cluster: &mut Cluster, node: &str, event: &CheckEvent) {
     let state = event.state();
     let definition = (!matches!(event, CheckEvent::Deregistered(_))).then(|| reported_definition(state));
-    model.cluster.checks.set_agent_definition(node, &state.check_id, definition);
+    cluster.checks.set_agent_definition(node, &state.check_id, definition);
 }
 
 /// Stores all check definitions that a node's agent reports.
-pub(crate) fn agent_checks(model: &mut Model, node: &str, checks: &[CheckState]) {
-    model.cluster.checks.clear_agent_definitions(node);
+pub(crate) fn agent_checks(cluster: &mut Cluster, node: &str, checks: &[CheckState]) {
+    cluster.checks.clear_agent_definitions(node);
     for state in checks {
-        model.cluster.checks.set_agent_definition(node, &state.check_id, Some(reported_definition(state)));
+        cluster.checks.set_agent_definition(node, &state.check_id, Some(reported_definition(state)));
     }
 }
 
@@ -194,6 +192,6 @@ fn server_kind(model: &Model) -> ServerKind {
     if model.cluster.members.has_quorate_servers { ServerKind::Quorate } else { ServerKind::HashiCorp }
 }
 
-pub(crate) fn offers_instances(model: &Model) -> bool {
-    model.cluster.poll_errors.get(&Source::Instances) != Some(&PollError::NotOffered)
+pub(crate) fn offers_instances(cluster: &Cluster) -> bool {
+    cluster.poll_errors.get(&Source::Instances) != Some(&PollError::NotOffered)
 }

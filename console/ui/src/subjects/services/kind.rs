@@ -20,9 +20,9 @@ use crate::model::Model;
 use crate::model::list::SelectionMode;
 use crate::model::panes::Layout;
 use crate::model::table_state::TableState;
+use crate::msg::KindId;
 use crate::msg::{Screen, Source};
 use crate::subjects::instances::kind::INSTANCES;
-use crate::msg::KindId;
 
 /// The column with the service that a sidecar belongs to. Choosing it unfolds all sidecars into rows of their own.
 const PROXY_FOR: &str = "proxy_for";
@@ -30,7 +30,7 @@ const PROXY_FOR: &str = "proxy_for";
 pub static SERVICES: ObjectKind = ObjectKind {
     sources: &[Source::Services, Source::Checks],
     watch: |model, watch| {
-        if catalog::offers_instances(model) {
+        if catalog::offers_instances(&model.cluster) {
             watch.counted = model.cluster.services.services_to_count();
             watch.counted.retain(|name| *name != model.cluster.instances.service);
         }

@@ -44,7 +44,7 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
     let view = DialogView::new(scene, area);
     let mut has_details = false;
-    let (title, lines, footer, hint) = match &model.cluster.private.dialog {
+    let (title, lines, footer, hint) = match &model.activity.dialog {
         None => return,
         Some(Dialog::Asking(form)) => {
             let action = form.action.get();
@@ -62,7 +62,7 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
             (view.title(action.kind(), action.title(model)), lines, footer, hint(form))
         }
         Some(Dialog::Sent(ids)) => {
-            let operations: Vec<&Operation> = ids.clone().filter_map(|id| model.cluster.operations.find(id)).collect();
+            let operations: Vec<&Operation> = ids.clone().filter_map(|id| model.operations.find(id)).collect();
             let Some(first) = operations.first() else { return };
             let is_batch = operations.iter().any(|it| it.action != first.action);
             let title = if is_batch { Title::default() } else { first.action.get().title(model) };
@@ -71,7 +71,7 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
             (view.title(first.kind(), title), view.progress_of_all(&operations), vec![view.close()], hint)
         }
         Some(Dialog::Running(dialog)) => {
-            let Some(run) = &model.cluster.private.task else { return };
+            let Some(run) = &model.activity.task else { return };
             let title = dialog.action.as_ref().map(|action| action.get().title(model)).unwrap_or_default();
             let (lines, footer) = view.task_progress(run, dialog);
             (view.title(OperationKind::Task(run.task), title), lines, footer, "")

@@ -35,7 +35,7 @@ impl DialogView<'_> {
         let (first, earlier) = match operation.steps.split_last().filter(|_| operation.finished.is_some()) {
             Some((result, earlier)) => (self.marked(result.mark, &result.translated()), earlier),
             None => {
-                let age = format::age_whole(self.scene.model.now.micros_since(operation.started));
+                let age = format::age_whole(self.scene.model.cluster.now.micros_since(operation.started));
                 let text = match operation.accepted {
                     Some(_) => t!("waiting for the result, {age}", age),
                     None => t!("waiting for the response, {age}", age),

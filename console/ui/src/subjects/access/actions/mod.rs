@@ -3,7 +3,6 @@
 pub mod explain_token;
 pub mod write_token;
 
-use super::policies::POLICIES;
 use crate::actions::Refusal;
 use crate::model::Model;
 use crate::msg::KindId;

@@ -17,11 +17,11 @@ use crate::kind::object::{ObjectRef, Scope};
 use crate::kind::pane::PaneSpec;
 use crate::model::Model;
 use crate::model::place::StatusMessage;
+use crate::msg::KindId;
 use crate::msg::{Effect, Screen};
 use crate::node_agent::{Attempt, NodeAgent, Purpose};
 use crate::update::navigation;
 use crate::update::reach::Offer;
-use crate::msg::KindId;
 
 /// The kind of a node's log lines. Its scope is the name of the node.
 pub static NODE_LOG: ObjectKind = ObjectKind {
@@ -89,7 +89,7 @@ pub(crate) fn log_ref(node: &str) -> ObjectRef {
 pub(crate) fn open(model: &mut Model) -> Vec<Effect> {
     let Some(node) = model.selected_node() else {
         let text = t!("no member is selected").to_owned();
-        model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Unknown, text });
+        model.place.status_message = Some(StatusMessage { at: model.cluster.now, mark: Mark::Unknown, text });
         return Vec::new();
     };
     navigation::follow(model, &log_ref(&node))

@@ -38,5 +38,5 @@ fn end_when_accepted(model: &mut Model, operation: &mut Operation, result: &str)
     }
     model.cluster.private.keys.draft = None;
     model.cluster.private.keys.undo = model.cluster.private.keys.attempted.take().map(Arc::new);
-    operation.end(model.now, Mark::Good, result.to_owned());
+    operation.end(model.cluster.now, Mark::Good, result.to_owned());
 }

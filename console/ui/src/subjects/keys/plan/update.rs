@@ -55,7 +55,7 @@ fn record(application: &Application, journal: Journal) -> Option<Record> {
 pub(crate) fn guard_exit(model: &mut Model, effects: &mut Vec<Effect>) {
     let private = &model.cluster.private;
     let Some(application) = &private.keys.application else { return };
-    let is_repeated = application.exit.is_some() && matches!(private.dialog, Some(Dialog::Running(_)));
+    let is_repeated = application.exit.is_some() && matches!(model.activity.dialog, Some(Dialog::Running(_)));
     let is_exit = |effect: &Effect| matches!(effect, Effect::Quit | Effect::OpenContext(_) | Effect::OpenDatacenter(_));
     if !is_repeated && let Some(at) = effects.iter().position(is_exit) {
         ask_before(model, effects.remove(at));

@@ -7,12 +7,12 @@ use crate::kind::ObjectKind;
 use crate::kind::pane::PaneSpec;
 use crate::model::Model;
 use crate::model::list::scrolled;
+use crate::msg::KindId;
 use crate::msg::Screen;
 use crate::subjects::keys::diff::Comparison;
 use crate::subjects::keys::kind::value_sheet;
 use crate::subjects::keys::layout;
 use crate::update::navigation;
-use crate::msg::KindId;
 
 pub static DIFF: ObjectKind = ObjectKind {
     is_confidential: true,

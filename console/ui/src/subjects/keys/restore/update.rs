@@ -76,7 +76,7 @@ pub(crate) fn effects(model: &mut Model) -> Option<Effect> {
 
 fn wanted(model: &Model) -> Option<Query> {
     let keys = &model.cluster.private.keys;
-    let task = model.cluster.private.task.as_ref();
+    let task = model.activity.task.as_ref();
     let is_restoring = task.is_some_and(|run| run.task == Task::RestoreSnapshot && !run.has_ended());
     let is_applying = keys.application.is_some() || is_restoring;
     match model.place.screen {
@@ -88,7 +88,7 @@ fn wanted(model: &Model) -> Option<Query> {
 }
 
 pub(crate) fn replied(model: &mut Model, at: WallTime, query: &Query, reply: Reply) -> bool {
-    model.now = model.now.max(at);
+    model.cluster.now = model.cluster.now.max(at);
     if wanted(model).as_ref() != Some(query) {
         return false;
     }

@@ -13,11 +13,11 @@ use crate::kind::pane::PaneSpec;
 use crate::kind::{ObjectKind, Open};
 use crate::model::Model;
 use crate::model::table_state::TableState;
+use crate::msg::KindId;
 use crate::msg::Screen;
 use crate::subjects::keys::restore::kind::DIFF;
 use crate::subjects::keys::{layout, restore};
 use crate::update::navigation;
-use crate::msg::KindId;
 
 pub static VERSIONS: ObjectKind = ObjectKind {
     is_confidential: true,

@@ -27,7 +27,7 @@ impl Departure {
     }
 
     pub(super) fn follow(&self, model: &Model, operation: &mut Operation) {
-        let now = model.now;
+        let now = model.cluster.now;
         let member = model.cluster.members.find(Pool::Lan, &operation.subject);
         let prunes = matches!(operation.request, ChangeRequest::ForceLeave { prune: true, .. });
         let status = member.map(|member| member.state.status);

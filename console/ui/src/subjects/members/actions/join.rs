@@ -127,7 +127,7 @@ impl DialogAction for Join {
     }
 
     fn follow(&mut self, model: &mut Model, operation: &mut Operation) {
-        let now = model.now;
+        let now = model.cluster.now;
         let Some(accepted) = operation.accepted else { return expire(model, operation, false) };
         let address = &operation.subject;
         let host = match address.split_once(':') {

@@ -163,7 +163,7 @@ impl DialogAction for Maintain {
 
     /// Ends when the maintenance check appears in the catalog or disappears from it.
     fn follow(&mut self, model: &mut Model, operation: &mut Operation) {
-        let now = model.now;
+        let now = model.cluster.now;
         let what = self.describe(|service| &service.id);
         let waited = now.micros_since(operation.started);
         if self.is_on(model) == self.enables {

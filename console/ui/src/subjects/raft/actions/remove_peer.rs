@@ -87,7 +87,7 @@ impl DialogAction for RemovePeer {
     /// Ends the operation when the server is gone from the Raft configuration. If its agent is still running, the
     /// operation first waits to see whether the leader adds it again.
     fn follow(&mut self, model: &mut Model, operation: &mut Operation) {
-        let now = model.now;
+        let now = model.cluster.now;
         let is_there = find_server(model, &self.raft_id).is_some();
         let name = operation.subject.clone();
         let member = model.cluster.members.find(Pool::Lan, &name).map(|member| member.state.status);

@@ -152,7 +152,7 @@ impl DialogAction for Transfer {
 
     /// Ends the operation when a new leader is known, or when the old leader turns out to have stayed.
     fn follow(&mut self, model: &mut Model, operation: &mut Operation) {
-        let now = model.now;
+        let now = model.cluster.now;
         let after = format::millis(now.micros_since(operation.started) / 1_000);
         let Some(leads) = leader(model) else {
             let text = "no leader: an election is running";
@@ -204,7 +204,7 @@ fn current_leader(model: &Model) -> String {
     let Some(name) = raft.leader_name() else { return t!("no server leads now").to_owned() };
     let term = raft.term.map_or(String::new(), |term| t!(" term {term}", term));
     let since = raft.leader_info().and_then(|leader_info| leader_info.since);
-    let age = since.map(|at| format::age_whole(model.now.micros_since(at)));
+    let age = since.map(|at| format::age_whole(model.cluster.now.micros_since(at)));
     let since = age.map_or(String::new(), |age| t!(" for {age}", age));
     t!("from {name}, which leads{term}{since}", name, term, since)
 }

@@ -19,7 +19,7 @@ pub fn is_due(model: &Model) -> bool {
     let is_stuck = match model.cluster.verdict() {
         Verdict::NoQuorum { .. } => true,
         Verdict::NoLeader { .. } | Verdict::Unseen { .. } => {
-            model.cluster.raft.leaderless_ms(model.now).is_none_or(|ms| ms > LEADERLESS_MS)
+            model.cluster.raft.leaderless_ms(model.cluster.now).is_none_or(|ms| ms > LEADERLESS_MS)
         }
         _ => !model.has_live_verdict(),
     };

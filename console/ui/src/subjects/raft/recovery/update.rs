@@ -17,7 +17,7 @@ pub(crate) fn save(model: &mut Model) -> Vec<Effect> {
         Some(text) => vec![Effect::Save { name: FILE.to_owned(), text, is_public: true }],
         None => {
             let text = t!("there is no peers.json to save: no live voter with a known ID").to_owned();
-            model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Warning, text });
+            model.place.status_message = Some(StatusMessage { at: model.cluster.now, mark: Mark::Warning, text });
             Vec::new()
         }
     }
@@ -25,7 +25,7 @@ pub(crate) fn save(model: &mut Model) -> Vec<Effect> {
 
 /// Reports the result of [`Effect::Save`] in the status line and the event log.
 pub(crate) fn saved(model: &mut Model, at: WallTime, result: Result<String, String>) -> bool {
-    model.now = model.now.max(at);
+    model.cluster.now = model.cluster.now.max(at);
     let (mark, level, text) = match result {
         Ok(place) => (Mark::Good, Level::Info, t!("saved as {place}", place)),
         Err(why) => (Mark::Failed, Level::Warn, t!("not saved: {why}", why)),

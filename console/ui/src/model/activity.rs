@@ -1,0 +1,16 @@
+//! What the operator is doing: the open dialog, its forecast and the last task. The history never copies it.
+
+use super::dialog::Dialog;
+use super::task::TaskRun;
+use crate::actions::forecast::Reading;
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Activity {
+    /// The last task. Its undo holds the value of a key.
+    pub task: Option<TaskRun>,
+    pub forecast: Option<Reading>,
+    /// The open dialog. It may hold the preview of a restore, or the secret of a new token.
+    pub dialog: Option<Dialog>,
+    /// The result with which a dialog has closed itself, until the next key.
+    pub success: Option<String>,
+}
