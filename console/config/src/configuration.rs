@@ -7,8 +7,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use color_eyre::eyre::{Result, WrapErr, bail, eyre};
-use console_client::secret::Secret;
-use console_client::{Contexts, consent};
+use console_client::base::secret::Secret;
+use console_client::base::settings::Contexts;
+use console_client::reach::consent;
 use console_ui::alerts::AlertSettings;
 use console_ui::keymap::{commands, key_name};
 use console_ui::kind::{ObjectKind, lists};

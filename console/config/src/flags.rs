@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use color_eyre::eyre::{Result, bail, eyre};
-use console_client::secret::Secret;
+use console_client::base::secret::Secret;
 use console_migration::{Command, Program};
 use console_ui::model::Colors;
 use shared_api::address::ADDRESS_DEFAULT;

@@ -5,15 +5,14 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use color_eyre::eyre::{Report, Result, bail, eyre};
-use console_client::secret::Secret;
+use console_client::base::secret::Secret;
 use console_migration::Command;
 use console_ui::model::Colors;
 use console_ui::model::discovery::Discover;
 use console_ui::model::rollout::RestartOptions;
 use shared_client::Settings;
 use shared_go::addr::host_port;
-use shared_go::flags;
-use shared_go::url;
+use shared_go::{flags, url};
 use shared_i18n::Language;
 
 use crate::flags::FLAGS;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use console_client::base::job_error::JobError;
 use console_client::inquiry::token_access;
-use console_client::jobs::JobError;
 use console_client::plan::keys;
 use console_plan::document::ObjectType;
 use console_plan::document::secrets::HIDDEN;

@@ -3,8 +3,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use console_client::inquiry::InquiryError;
-use console_client::jobs::JobError;
+use console_client::base::inquiry_error::InquiryError;
+use console_client::base::job_error::JobError;
 use console_plan::object::{Kind, Name};
 use shared_client::Error::Status;
 

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 
-use console_client::jobs::JobError;
+use console_client::base::job_error::JobError;
+use console_client::base::write_error;
 use console_client::objects;
 use console_client::plan::keys::Keys;
 use console_client::plan::{Store, WriteError};
@@ -82,7 +83,7 @@ impl<'a> Objects<'a> {
     }
 
     /// Writes or deletes the object of a step, and returns it as it is stored afterwards.
-    async fn send(&self, object: ObjectType, step: &Step) -> Result<Option<Value>, objects::WriteError> {
+    async fn send(&self, object: ObjectType, step: &Step) -> Result<Option<Value>, write_error::WriteError> {
         if step.after.is_none() {
             let id = step.before.as_ref().map_or("", |stored| &stored.id);
             return objects::delete(self.client, object, id, Some(step.expected_index())).await.map(|()| None);
@@ -133,12 +134,12 @@ fn unreadable(cause: &InvalidField) -> JobError {
     JobError::Refused(format!("invalid response: {cause}"))
 }
 
-fn explain(error: objects::WriteError, name: &Name) -> WriteError {
+fn explain(error: write_error::WriteError, name: &Name) -> WriteError {
     let named = JobError::Refused(format!("{}: {error}", label(name)));
     match error {
         // A rate limit is no fault of the object.
-        objects::WriteError::Request(error) if matches!(error.status(), Some(429 | 503)) => error.into(),
-        objects::WriteError::Request(error) => match error.into() {
+        write_error::WriteError::Request(error) if matches!(error.status(), Some(429 | 503)) => error.into(),
+        write_error::WriteError::Request(error) => match error.into() {
             WriteError::Unknown(_) => WriteError::Unknown(named),
             WriteError::Refused(_) | WriteError::TooLarge(..) => WriteError::Refused(named),
         },

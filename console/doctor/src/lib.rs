@@ -8,7 +8,7 @@ use std::thread;
 use std::time::Duration;
 
 use color_eyre::eyre::{Result, eyre};
-use console_client::headless::{Observer, Target};
+use console_client::session::headless::{Observer, Target};
 use console_platform::clock;
 use console_ui::model::{Model, Setup};
 use console_ui::msg::Source;

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use console_client::jobs::JobError;
-use console_client::member_status::ALIVE;
+use console_client::base::job_error::JobError;
+use console_client::base::member_status::ALIVE;
 use serde_json::Value;
 use shared_api::agent::AgentMember;
 use shared_api::registration::UNREGISTERED_META;

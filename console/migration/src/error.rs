@@ -3,7 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
-use console_client::jobs::JobError;
+use console_client::base::job_error::JobError;
 use console_platform::executor::StartError;
 use console_rehearsal::succession::Unfit;
 use console_ui::model::rollout::PlanError;

@@ -3,11 +3,12 @@
 use std::fmt;
 use std::time::Duration;
 
-use console_client::REQUEST_TIMEOUT;
-use console_client::agent_self::parse_raft_stats;
+use console_client::base::agent_self::parse_raft_stats;
+use console_client::base::job_error::JobError;
+use console_client::base::request_error::classify;
+use console_client::base::settings::REQUEST_TIMEOUT;
 use console_client::jobs::exec::{self, Input};
-use console_client::jobs::{JobError, save_snapshot};
-use console_client::request_error::classify;
+use console_client::jobs::save_snapshot;
 use console_ui::connection::ConnectionError;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;

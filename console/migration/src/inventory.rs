@@ -6,7 +6,7 @@ use std::io::{self, BufReader, Read};
 use std::time::Duration;
 
 use agent_state_file::{Record, StateError, StateReader};
-use console_client::jobs::JobError;
+use console_client::base::job_error::JobError;
 use console_ui::job::Outcome;
 use serde::Deserialize;
 use shared_client::{Answer, Client};

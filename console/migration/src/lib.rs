@@ -20,11 +20,9 @@ mod watch;
 
 use std::collections::BTreeSet;
 
-use console_client::headless::Target;
+use console_client::session::headless::Target;
 use console_platform::executor::Executor;
 use console_ui::job::Outcome;
-pub use error::{Error, JournalError};
-pub use options::{Command, Options, Program};
 use shared_client::{Client, Settings};
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
@@ -33,6 +31,9 @@ use crate::hosts::{Hosts, LiveHosts};
 use crate::inventory::Inventory;
 use crate::journal::{Journal, Record, Stage};
 use crate::watch::Watch;
+
+pub use error::{Error, JournalError};
+pub use options::{Command, Options, Program};
 
 /// The front end of a migration, which shows its progress and asks for confirmation: the verb or the screen.
 pub trait Operator {

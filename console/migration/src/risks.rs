@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use console_client::jobs::JobError;
+use console_client::base::job_error::JobError;
 use serde::Deserialize;
 use shared_api::kv_history::History;
 use shared_api::session::Session;

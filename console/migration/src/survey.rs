@@ -2,8 +2,9 @@
 
 use std::net::SocketAddr;
 
-use console_client::headless::Target;
-use console_client::{REQUEST_TIMEOUT, discovery, own_agent};
+use console_client::base::settings::REQUEST_TIMEOUT;
+use console_client::reach::{discovery, own_agent};
+use console_client::session::headless::Target;
 use console_rehearsal::succession::{self, Unfit};
 use console_ui::model::discovery::Discover;
 use console_ui::model::rollout::{PlanError, is_plain};

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use console_client::jobs::JobError;
+use console_client::base::job_error::JobError;
 use console_ui::connection::ConnectionError;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;

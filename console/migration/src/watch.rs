@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use console_client::jobs::JobError;
+use console_client::base::job_error::JobError;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use shared_cluster::mark::Mark;

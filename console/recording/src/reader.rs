@@ -9,7 +9,7 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 
-use console_client::json;
+use console_client::base::json;
 use console_ui::connection::{AgentId, ConnectionState};
 use console_ui::model::history::{History, LoadedSegment, Retention, Step, StepFilter};
 use console_ui::model::{Model, Setup};

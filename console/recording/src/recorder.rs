@@ -5,7 +5,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use color_eyre::eyre::{Result, WrapErr, eyre};
-use console_client::{Client, QUEUE_CAPACITY};
+use console_client::base::settings::QUEUE_CAPACITY;
+use console_client::session::Client;
 use console_platform::{Termination, clock};
 use console_ui::connection::ConnectionState;
 use console_ui::model::discovery::Discover;

@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use console_client::discovery::settings_at_host;
-use console_client::headless::Target;
-use console_client::member_status::LEFT;
+use console_client::base::member_status::LEFT;
+use console_client::reach::discovery::settings_at_host;
+use console_client::session::headless::Target;
 use console_ui::model::discovery::Discover;
 use futures_util::future::join_all;
 use serde_json::Value;

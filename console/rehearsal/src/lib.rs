@@ -22,7 +22,7 @@ mod survey;
 use std::net::SocketAddr;
 use std::path::Path;
 
-use console_client::headless::Target;
+use console_client::session::headless::Target;
 use console_platform::executor::Executor;
 use shared_api::sandbox::{Inventory, Request};
 use tokio::time::Instant;

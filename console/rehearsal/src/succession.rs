@@ -1,7 +1,7 @@
 //! Decides whether new servers with the settings of the running ones would form a cluster. Both the rehearsal and the
 //! migration use it.
 
-use console_client::member_status::ALIVE;
+use console_client::base::member_status::ALIVE;
 use shared_api::agent::AgentMember;
 use shared_api::operator::RaftServer;
 use shared_events::consul_server::ServerTags;

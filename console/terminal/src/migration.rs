@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
-use console_client::headless::Target;
+use console_client::session::headless::Target;
 use console_migration::{Ending, Operator, Options};
 use console_platform::clock;
 use console_ui::job::MigrationEvent;

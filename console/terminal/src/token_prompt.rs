@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::io::{self, Write};
 
-use console_client::secret::Secret;
+use console_client::base::secret::Secret;
 use console_platform::TerminalInput;
 use console_ui::connection::{ConnectionError, ConnectionState};
 use console_ui::model::cluster::Cluster;

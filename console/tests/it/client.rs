@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
 use agent_simulator::simulate;
-use console_client::QUEUE_CAPACITY;
+use console_client::base::settings::QUEUE_CAPACITY;
 use console_ui::connection::{AgentId, AgentKind, ConnectionError, ConnectionState};
 use console_ui::msg::{Effect, Msg, PollError, Source, StreamFrame};
 use console_ui::polled::Polled;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use agent_launcher::{Agent, eventually, scratch};
 use agent_simulator::simulate;
-use console_client::datacenters;
+use console_client::reach::datacenters;
 use serde_json::json;
 use shared_client::{Client, Settings};
 

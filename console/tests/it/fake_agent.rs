@@ -5,7 +5,8 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use console_client::{Client, Periods, QUEUE_CAPACITY};
+use console_client::base::settings::{Periods, QUEUE_CAPACITY};
+use console_client::session::Client;
 use console_ui::connection::{AgentId, ConnectionError, ConnectionState};
 use console_ui::msg::{Msg, PollError, Source};
 use console_ui::polled::Polled;

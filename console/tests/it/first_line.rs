@@ -1,7 +1,7 @@
 //! The verdict of `status`, which must agree with the first line of the screen.
 
 use agent_simulator::simulate;
-use console_client::headless::Target;
+use console_client::session::headless::Target;
 use console_fixture::IDS;
 use console_ui::model::discovery::Discover;
 use serde_json::json;

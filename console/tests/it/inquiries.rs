@@ -1,7 +1,7 @@
 //! The questions and the effects of actions, against a whole agent.
 
 use agent_simulator::simulate;
-use console_client::Contexts;
+use console_client::base::settings::Contexts;
 use console_client::inquiry::{self, dependents, service_impact};
 use serde_json::{Value, json};
 use shared_client::{Client, Settings};

@@ -2,7 +2,7 @@
 
 use agent_launcher::run_command;
 use agent_simulator::simulate;
-use console_client::discovery;
+use console_client::reach::discovery;
 use console_fixture::AGENT;
 use console_platform::executor::Executor;
 use console_ui::connection::ConnectionError;
@@ -18,7 +18,7 @@ fn the_status_is_asked_without_the_token() {
     Executor::new().expect("a runtime").block_on(async {
         let fake = FakeAgent::new(|request| if request.token.is_some() { status(500, "") } else { hashicorp(request) });
         let mut client = TestClient::new(&[&fake.address]);
-        client.client.authenticate(&console_client::secret::Secret::new(TOKEN), AGENT).expect("a valid token");
+        client.client.authenticate(&console_client::base::secret::Secret::new(TOKEN), AGENT).expect("a valid token");
         client.client.perform(Effect::AskPublicStatus { like: AGENT, servers: vec!["127.0.0.1:8300".into()] });
         let leader = client.wait_for("the round", |msg| match msg {
             Msg::PublicStatus { statuses, .. } => Some(statuses.first().map(|status| status.leader.clone())),

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use agent_simulator::simulate;
+use console_client::history::restore;
 use console_client::inquiry::backup_file;
-use console_client::restore;
 use console_platform::executor::Executor;
 use console_ui::subjects::keys::backup::contents::{Backup, Entries, Entry, Section};
 use console_ui::subjects::keys::plan::{Intent, Proposal};

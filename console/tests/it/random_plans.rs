@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex};
 
 use agent_simulator::simulate;
-use console_client::jobs::JobError;
+use console_client::base::job_error::JobError;
 use console_client::plan::keys::{self, Keys};
 use console_client::plan::{Store, WriteError, apply};
 use console_plan::journal::Journal;

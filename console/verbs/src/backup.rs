@@ -5,8 +5,9 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use color_eyre::eyre::{Result, bail, eyre};
-use console_client::REQUEST_TIMEOUT;
-use console_client::jobs::{JobError, SNAPSHOT_TIMEOUT, exec};
+use console_client::base::job_error::JobError;
+use console_client::base::settings::REQUEST_TIMEOUT;
+use console_client::jobs::{SNAPSHOT_TIMEOUT, exec};
 use console_config::options::Options;
 use console_platform::executor::Executor;
 use console_platform::{Termination, clock};

@@ -4,8 +4,8 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use color_eyre::eyre::{Result, bail, eyre};
-use console_client::headless::Target;
 use console_client::inquiry::backup_file;
+use console_client::session::headless::Target;
 use console_config::configuration::{self, Configuration};
 use console_config::flags::SCREEN;
 use console_config::options::Options;

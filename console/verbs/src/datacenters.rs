@@ -1,8 +1,8 @@
 //! `console datacenters`: all datacenters of a federation at a glance, and a service in each.
 
 use color_eyre::eyre::{Result, WrapErr, bail};
-use console_client::datacenters::{self, REQUEST_LIMIT};
-use console_client::headless::Target;
+use console_client::reach::datacenters::{self, REQUEST_LIMIT};
+use console_client::session::headless::Target;
 use console_config::options::Options;
 use console_platform::executor::Executor;
 use console_ui::model::discovery::Discover;

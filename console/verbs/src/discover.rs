@@ -3,8 +3,8 @@
 use std::fmt::Write;
 
 use color_eyre::eyre::{Result, bail};
-use console_client::discovery;
-use console_client::headless::{Observer, Target};
+use console_client::reach::discovery;
+use console_client::session::headless::{Observer, Target};
 use console_platform::executor::Executor;
 use console_ui::model::agent::Agent;
 use console_ui::model::discovery::{Discover, unconnected};

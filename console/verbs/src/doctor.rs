@@ -8,7 +8,7 @@ use std::thread;
 use std::time::Duration;
 
 use color_eyre::eyre::Result;
-use console_client::headless::Target;
+use console_client::session::headless::Target;
 use console_doctor::{Examination, examine};
 use console_platform::clock;
 use shared_api::conditions::Severity;

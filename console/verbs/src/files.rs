@@ -7,9 +7,9 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use color_eyre::eyre::{Result, bail, eyre};
-use console_client::headless::Target;
+use console_client::base::job_error::JobError;
 use console_client::inquiry::token_access;
-use console_client::jobs::JobError;
+use console_client::session::headless::Target;
 use console_config::options::Options;
 use console_directory::declaration::Declaration;
 use console_directory::export::Exported;

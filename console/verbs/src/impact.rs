@@ -4,8 +4,8 @@
 use std::fmt::Write;
 
 use color_eyre::eyre::{Result, bail};
-use console_client::headless::{Observer, Target};
 use console_client::inquiry::service_impact;
+use console_client::session::headless::{Observer, Target};
 use console_platform::executor::Executor;
 use console_ui::model::Model;
 use serde_json::{Value, json};

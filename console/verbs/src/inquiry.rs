@@ -3,8 +3,8 @@
 use std::fmt::Write;
 
 use color_eyre::eyre::{Result, bail, eyre};
-use console_client::headless::Target;
 use console_client::inquiry;
+use console_client::session::headless::Target;
 use console_config::configuration::Configuration;
 use console_config::options::Options;
 use console_platform::executor::Executor;

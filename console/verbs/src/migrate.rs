@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use color_eyre::eyre::{Result, bail};
-use console_client::headless::Target;
+use console_client::session::headless::Target;
 use console_config::options::Options;
 use console_migration::{Ending, Error, Operator};
 use console_platform::executor::Executor;

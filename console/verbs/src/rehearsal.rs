@@ -1,7 +1,7 @@
 //! `console migrate --check`: prints the result of the rehearsal.
 
 use color_eyre::eyre::Result;
-use console_client::headless::Target;
+use console_client::session::headless::Target;
 use console_config::options::Options;
 
 use crate::status::Report;

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use color_eyre::eyre::{Result, WrapErr, bail};
-use console_client::headless::Target;
+use console_client::session::headless::Target;
 use console_config::options::Options;
 use console_doctor::{Examination, examine};
 use console_recording::{Recording, Redactor};

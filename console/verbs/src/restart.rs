@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use color_eyre::eyre::{Result, WrapErr, bail};
-use console_client::headless::{Observer, Target};
+use console_client::session::headless::{Observer, Target};
 use console_config::options::Options;
 use console_platform::{Termination, clock};
 use console_ui::model::operation::Step;

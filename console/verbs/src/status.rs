@@ -5,7 +5,7 @@
 use std::fmt::Write;
 
 use color_eyre::eyre::Result;
-use console_client::headless::{Observer, Target};
+use console_client::session::headless::{Observer, Target};
 use console_ui::model::{Model, discovery};
 use console_ui::subjects::members::kind::MEMBERS;
 use serde_json::{Value, json};

@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use color_eyre::eyre::Result;
-use console_client::headless::Target;
+use console_client::session::headless::Target;
 use console_doctor::survey::{self, Load};
 use console_ui::text_width;
 use serde_json::json;

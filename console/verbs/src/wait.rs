@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use color_eyre::eyre::{Result, bail};
-use console_client::REQUEST_TIMEOUT;
-use console_client::headless::{Observer, Target};
-use console_client::quorum_check::{self, Wanted};
+use console_client::base::settings::REQUEST_TIMEOUT;
+use console_client::reach::quorum_check::{self, Wanted};
+use console_client::session::headless::{Observer, Target};
 use console_config::options::Options;
 use console_platform::clock;
 use console_ui::connection::ConnectionState;

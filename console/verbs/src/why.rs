@@ -1,8 +1,8 @@
 //! `console why`: whether a token has a permission, and which of its policies decides.
 
 use color_eyre::eyre::{Result, bail};
-use console_client::headless::Target;
 use console_client::jobs;
+use console_client::session::headless::Target;
 use console_platform::executor::Executor;
 use console_ui::job::Job;
 use serde_json::json;

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use shared_client::{Client, Error, Request};
-use shared_cluster::dependents::{ANONYMOUS, AclObject, AclRecords, Dependents};
+use shared_client::{Client, Error};
+use shared_cluster::dependents::{AclObject, AclRecords, Dependents};
 
-use super::InquiryError;
 use super::reader::{datacenters, within};
-use crate::json;
+use crate::base::inquiry_error::InquiryError;
+use crate::base::json;
+use crate::base::own_token::{OWN_TOKEN, own_accessor};
 
-pub(crate) const OWN_TOKEN: &str = "/v1/acl/token/self";
 /// The time limit for reading the dependents, for which a dialog is waiting.
 const TIME_LIMIT: Duration = Duration::from_secs(15);
 
@@ -42,15 +42,6 @@ async fn try_read(client: &Client, groups: &[&[AclObject]]) -> Result<Vec<Depend
         ..Dependents::of(changed, &records, &own_accessor)
     };
     Ok(groups.iter().map(of).collect())
-}
-
-/// Returns the accessor ID of the token in use, from a request for [`OWN_TOKEN`]. Consul: the request is refused
-/// without a token.
-pub(crate) async fn own_accessor(request: Request<'_>) -> Result<String, Error> {
-    match json::token(request).await {
-        Err(Error::Status { code: 403, .. }) => Ok(ANONYMOUS.to_owned()),
-        token => Ok(token?.accessor_id),
-    }
 }
 
 pub(super) async fn records(client: &Client) -> Result<AclRecords, Error> {

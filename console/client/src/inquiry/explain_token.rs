@@ -8,8 +8,9 @@ use shared_cluster::mark::Mark;
 use shared_i18n::t;
 
 use super::grants::{Decision, Grant, Resolver, decide};
-use super::{InquiryError, permission};
-use crate::json;
+use super::permission;
+use crate::base::inquiry_error::InquiryError;
+use crate::base::json;
 
 /// Explains whether a token has a permission. The verdict comes first in the answer, with [`Mark::Good`] if the token
 /// has it.

@@ -9,9 +9,9 @@ use shared_cluster::service_impact::Visibility;
 use shared_i18n::t;
 use shared_values::secret::Hidden;
 
-use super::InquiryError;
 use super::reader::Reader;
-use crate::restore;
+use crate::base::inquiry_error::InquiryError;
+use crate::history::restore;
 
 /// The most lines of one value that the details of a row show.
 const LINES_MAX: usize = 20;

@@ -11,10 +11,11 @@ use shared_cluster::service_impact::Visibility;
 use shared_i18n::t;
 use shared_values::diff;
 
+use super::backup_file;
 use super::folder::{self, Folder};
 use super::reader::{datacenters, hidden_rows};
-use super::{InquiryError, backup_file};
-use crate::Contexts;
+use crate::base::inquiry_error::InquiryError;
+use crate::base::settings::Contexts;
 
 #[derive(Clone, Copy)]
 enum Side<'a> {

@@ -11,13 +11,13 @@ use shared_cluster::debug_config::DebugConfig;
 use shared_cluster::dependents::ANONYMOUS;
 use shared_i18n::t;
 
-use super::InquiryError;
 use super::reader::{own_datacenter, read_all};
+use crate::base::inquiry_error::InquiryError;
 
 /// A policy or identity of a token.
 #[derive(Clone)]
 pub(super) struct Grant {
-    pub(super) name: String,
+    pub(crate) name: String,
     /// The role through which the token has this policy or identity.
     pub(super) role: Option<String>,
     /// The rules of the grant, or `None` if they cannot be parsed.
@@ -27,7 +27,7 @@ pub(super) struct Grant {
 }
 
 impl Grant {
-    pub(super) fn new(name: String, rules: Option<Rules>, is_valid: bool) -> Self {
+    pub(crate) fn new(name: String, rules: Option<Rules>, is_valid: bool) -> Self {
         Self { name, role: None, rules: rules.map(Arc::new), is_valid }
     }
 
@@ -135,7 +135,7 @@ pub(super) struct Resolver {
 }
 
 impl Resolver {
-    pub(super) fn new(datacenter: String, default: DefaultPolicy, roles: Vec<Role>) -> Self {
+    pub(crate) fn new(datacenter: String, default: DefaultPolicy, roles: Vec<Role>) -> Self {
         let roles = roles.into_iter().map(|role| (role.id.clone(), role)).collect();
         Self { datacenter, default, roles, policies: BTreeMap::new() }
     }

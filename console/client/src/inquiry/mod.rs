@@ -4,7 +4,6 @@ pub mod backup_file;
 mod denied;
 pub mod dependents;
 pub mod dns;
-mod error;
 pub mod explain_token;
 mod folder;
 mod folder_diff;
@@ -27,8 +26,8 @@ use shared_cluster::mark::Mark;
 use shared_i18n::t;
 use shared_text::format;
 
-pub use self::error::InquiryError;
-use crate::Contexts;
+use crate::base::inquiry_error::InquiryError;
+use crate::base::settings::Contexts;
 
 const TIME_LIMIT: Duration = Duration::from_secs(60);
 /// The most rows of an answer: enough for a token or an instance on each of 10,000 nodes.

@@ -6,8 +6,8 @@ use shared_client::Client;
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
 
-use super::InquiryError;
-use crate::past_events;
+use crate::base::inquiry_error::InquiryError;
+use crate::follow::past_events;
 
 /// The kinds of permissions that only Consul's service mesh uses. Parsed rules omit them.
 const OF_MESH: [&str; 4] = ["mesh", "peering", "intention", "identity"];

@@ -13,8 +13,9 @@ use shared_cluster::mark::Mark;
 use shared_cluster::service_impact::Visibility;
 use shared_i18n::t;
 
-use super::{InquiryError, grants};
-use crate::json;
+use super::grants;
+use crate::base::inquiry_error::InquiryError;
+use crate::base::json;
 
 /// The most requests in flight. Each takes one of the connections that an agent allows this host.
 const IN_FLIGHT_MAX: usize = 4;
@@ -30,7 +31,7 @@ pub(super) struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    pub(super) fn new(client: &'a Client) -> Self {
+    pub(crate) fn new(client: &'a Client) -> Self {
         Self {
             client,
             datacenter: None,

@@ -5,8 +5,9 @@ use shared_cluster::inquiry::{Answer, AnswerRow, Question, Subject};
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
 
+use super::folder;
 use super::reader::hidden_rows;
-use super::{InquiryError, folder};
+use crate::base::inquiry_error::InquiryError;
 
 pub(super) async fn ask(client: &Client, argument: &str) -> Result<Answer, InquiryError> {
     let (prefix, text) = parse(argument).ok_or(InquiryError::Usage(Question::Search))?;

@@ -14,8 +14,8 @@ use shared_api::session::Session;
 use shared_client::{Client, Error};
 use shared_cluster::service_impact::{Disruption, LostLock, ServiceImpact, ServiceLoss, Visibility};
 
-use super::InquiryError;
 use super::reader::{Reader, read_all, within};
+use crate::base::inquiry_error::InquiryError;
 
 /// The time limit for reading the effect, for which a dialog is waiting.
 const TIME_LIMIT: Duration = Duration::from_secs(15);

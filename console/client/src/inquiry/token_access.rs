@@ -10,11 +10,11 @@ use shared_api::acl::{Link, Policy, Role};
 use shared_client::{Client, Error};
 use shared_cluster::service_impact::Visibility;
 
-use super::InquiryError;
-use super::dependents::{OWN_TOKEN, own_accessor};
 use super::grants::{Resolver, default_policy};
 use super::reader::{self, Reader, are_acls_off, read_all};
-use crate::json;
+use crate::base::inquiry_error::InquiryError;
+use crate::base::json;
+use crate::base::own_token::{OWN_TOKEN, own_accessor};
 
 /// The most permissions that Consul checks in one request.
 const QUESTIONS_MAX: usize = 64;

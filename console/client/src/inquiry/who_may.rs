@@ -13,8 +13,9 @@ use shared_time::WallTime;
 
 use super::grants::{Decision, Grant, Resolver, decide};
 use super::reader::{are_acls_off, own_datacenter, read_all};
-use super::{InquiryError, dependents, labelled, logins, permission};
-use crate::json;
+use super::{dependents, labelled, logins, permission};
+use crate::base::inquiry_error::InquiryError;
+use crate::base::json;
 
 pub(super) async fn ask(client: &Client, argument: &str) -> Result<Answer, InquiryError> {
     let (permission, other_reading) = permission::read(client, argument).await?;

@@ -12,7 +12,7 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use super::JobError;
+use crate::base::job_error::JobError;
 
 /// How many bytes are kept from the end of a command's error output.
 const OUTPUT_BYTES_MAX: usize = 400;

@@ -7,7 +7,8 @@ use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, TryFutureExt};
 use shared_client::{Client, Settings};
 
-use super::{JobError, object, snapshot_restore};
+use super::{object, snapshot_restore};
+use crate::base::job_error::JobError;
 use crate::inquiry::{dependents, service_impact};
 use crate::plan::proposal;
 

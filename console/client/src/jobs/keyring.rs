@@ -12,8 +12,8 @@ use shared_api::operator::KeyringResponse;
 use shared_client::Client;
 use shared_i18n::t;
 
-use super::JobError;
-use crate::secret::Secret;
+use crate::base::job_error::JobError;
+use crate::base::secret::Secret;
 
 const PATH: &str = "/v1/operator/keyring";
 

@@ -12,7 +12,8 @@ use shared_client::Client;
 use shared_cluster::service_impact::Visibility;
 use shared_i18n::t;
 
-use super::{JobError, create, of_file};
+use super::create;
+use crate::base::job_error::{JobError, of_file};
 use crate::inquiry::token_access;
 
 /// Reads one key, or all keys of a folder. Also returns whether ACLs have hidden some.

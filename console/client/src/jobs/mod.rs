@@ -17,7 +17,6 @@ use console_plan::document::ObjectType;
 use console_ui::job::{InstanceAt, Job, NewSecret, Outcome};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-pub use keyring::NewKey;
 use serde_json::Value;
 use shared_client::{Client, Request, Settings};
 use shared_cluster::mark::Mark;
@@ -27,44 +26,16 @@ use shared_snapshot::Metadata;
 use shared_text::format;
 
 use self::exec::Input;
-use super::request_error::{classify, summary};
-use super::{datacenters, own_agent, permissions};
-use crate::inquiry::{InquiryError, explain_token};
-use crate::quorum_check::{self, Wanted};
+use crate::base::job_error::{JobError, of_file};
+use crate::inquiry::explain_token;
+use crate::reach::quorum_check::{self, Wanted};
+use crate::reach::{datacenters, own_agent, permissions};
+
+pub use keyring::NewKey;
 
 pub const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// The timeout of one request. It is long because servers hold a request during an election.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
-
-#[derive(Debug, thiserror::Error)]
-pub enum JobError {
-    #[error("{}", describe(.0))]
-    Request(#[from] shared_client::Error),
-    #[error("{path}: {cause}")]
-    File { path: String, cause: io::Error },
-    #[error(transparent)]
-    Inquiry(#[from] InquiryError),
-    #[error(transparent)]
-    Object(#[from] crate::objects::WriteError),
-    #[error(transparent)]
-    Snapshot(#[from] shared_snapshot::Error),
-    #[error("{}", t!("cannot run the command: {cause}", cause = .0))]
-    Start(io::Error),
-    /// The job has failed or was refused, for a reason that this text gives to the operator.
-    #[error("{0}")]
-    Refused(String),
-}
-
-pub(crate) fn describe(error: &shared_client::Error) -> String {
-    match error {
-        shared_client::Error::Status { code, body } => {
-            let text = body.split_whitespace().take(60).collect::<Vec<_>>().join(" ");
-            t!("refused: {status} {text}", status = code, text)
-        }
-        shared_client::Error::Request { url, .. } => format!("{url} {}", classify(error).text()),
-        _ => summary(error),
-    }
-}
 
 pub fn run<'a>(settings: &'a Settings, job: Job, new_key: &'a NewKey) -> BoxFuture<'a, Outcome> {
     run_for_secret(settings, job, new_key).map(|(outcome, _)| outcome).boxed()
@@ -152,10 +123,6 @@ fn create(path: &str) -> Result<File, JobError> {
     shared_files::create(path.as_ref(), Access::Owner, IfExists::Fail).map_err(of_file(path))
 }
 
-fn of_file(path: &str) -> impl Fn(io::Error) -> JobError {
-    move |cause| JobError::File { path: path.to_owned(), cause }
-}
-
 async fn snapshot(client: &Client, path: &str) -> Result<String, JobError> {
     let (metadata, bytes) = save_snapshot(client.get("/v1/snapshot").within(SNAPSHOT_TIMEOUT), path).await?;
     let bytes = format::count(bytes);
@@ -190,7 +157,8 @@ async fn deregister(settings: &Settings, here: &Client, instance: &InstanceAt) -
     if let Some(address) = agent {
         let reached = own_agent::reach(&settings.at(address), node).await;
         let (own, _) = reached.map_err(|error| JobError::Refused(error.text(address, node)))?;
-        let services: Value = own.get("/v1/agent/services").within(super::REQUEST_TIMEOUT).json().await?;
+        let services: Value =
+            own.get("/v1/agent/services").within(crate::base::settings::REQUEST_TIMEOUT).json().await?;
         if services.get(id).is_some() {
             own.put(&format!("/v1/agent/service/deregister/{id}")).send().await?;
             return Ok(t!("deregistered at its agent; if a file defines it, it returns with the next reload"));

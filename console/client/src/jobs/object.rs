@@ -10,10 +10,11 @@ use serde::Deserialize;
 use shared_client::{Client, Settings};
 use shared_i18n::t;
 
-use super::JobError;
+use crate::base::job_error::JobError;
+use crate::base::write_error::WriteError;
 use crate::inquiry::dependents;
-use crate::objects::{self, WriteError};
-use crate::own_agent;
+use crate::objects;
+use crate::reach::own_agent;
 
 pub(super) async fn forecast(client: &Client, object: ObjectType, id: &str) -> Result<Forecast, JobError> {
     let stored = objects::read(client, object, id).await?.ok_or(WriteError::Gone(object))?;

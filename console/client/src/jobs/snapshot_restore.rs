@@ -18,9 +18,11 @@ use shared_cluster::change_request::quoted;
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
 
-use super::{CHANGE_TIMEOUT, JobError, SNAPSHOT_TIMEOUT, describe, of_file};
+use super::{CHANGE_TIMEOUT, SNAPSHOT_TIMEOUT};
+use crate::base::job_error::{JobError, of_file};
+use crate::base::own_token::OWN_TOKEN;
+use crate::base::request_error::describe;
 use crate::inquiry::backup_file;
-use crate::inquiry::dependents::OWN_TOKEN;
 
 /// The kinds of objects that are counted, in the order in which the dialog lists them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

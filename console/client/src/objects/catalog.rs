@@ -4,7 +4,8 @@ use console_plan::document::{Fields, ObjectType, node_and_id, text_of};
 use serde_json::{Value, json};
 use shared_client::{Client, Error, Request};
 
-use super::{TIME_LIMIT, WriteError, into_fields, prepare, read_path, send};
+use super::{TIME_LIMIT, into_fields, prepare, read_path, send};
+use crate::base::write_error::WriteError;
 
 const INSTANCE: ObjectType = ObjectType::Instance;
 /// The tagged addresses that an agent derives from address and port, unless a registration has them.

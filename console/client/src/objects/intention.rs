@@ -5,7 +5,8 @@ use console_plan::document::{self, Fields, ObjectType, is_default, text_of};
 use serde_json::{Value, json};
 use shared_client::{Client, Error, Request};
 
-use super::{TIME_LIMIT, WriteError, into_fields, path};
+use super::{TIME_LIMIT, into_fields, path};
+use crate::base::write_error::WriteError;
 
 const INTENTION: ObjectType = ObjectType::Intention;
 const KIND: &str = "service-intentions";

@@ -11,36 +11,18 @@ mod intention;
 
 use std::time::Duration;
 
-pub(crate) use catalog::register_at_agent;
-use console_plan::document::secrets::{self, UnknownSecret};
-use console_plan::document::{Fields, ObjectType};
+use console_plan::document::{Fields, ObjectType, secrets};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use serde_json::Value;
 use shared_client::{Client, Error, Request};
-use shared_i18n::t;
+
+use crate::base::write_error::WriteError;
+
+pub(crate) use catalog::register_at_agent;
 
 /// The timeout of one request. It is long because servers hold a request during an election.
 const TIME_LIMIT: Duration = Duration::from_secs(30);
-
-/// Why an object was not written. Only after [`Self::Request`] may the cluster have changed.
-#[derive(Debug, thiserror::Error)]
-pub enum WriteError {
-    #[error("{}", t!("not written: somebody else has changed the {object} meanwhile", object = .0.word()))]
-    Changed(ObjectType),
-    #[error("{}", t!("the {object} no longer exists", object = .0.word()))]
-    Gone(ObjectType),
-    #[error("{}", t!("not written: the {object} {id} exists already", object = .0.word(), id = .1))]
-    Exists(ObjectType, String),
-    #[error("{}", t!("not written: the catalog has no node {node}; create it in :catalog-nodes", node = .0))]
-    NoNode(String),
-    #[error("{}", t!("not written: {field} belongs to all intentions of the destination; set it in :config-entries", field = .0))]
-    NotOfIntention(String),
-    #[error(transparent)]
-    Secret(#[from] UnknownSecret),
-    #[error("{}", crate::jobs::describe(.0))]
-    Request(#[from] Error),
-}
 
 /// Reads an object consistently, with its secrets. Returns `None` if the object does not exist.
 pub fn read<'a>(client: &'a Client, object: ObjectType, id: &'a str) -> BoxFuture<'a, Result<Option<Fields>, Error>> {

@@ -10,7 +10,7 @@ use shared_i18n::t;
 use shared_kv_export::{BYTES_MAX, Entry, Error, Export};
 use shared_text::encoding;
 
-use crate::jobs::JobError;
+use crate::base::job_error::JobError;
 
 /// The memory that a plan takes for each key, apart from its value, as measured.
 const KEY_MEMORY_BYTES: u64 = 1_000;

@@ -17,9 +17,9 @@ use shared_i18n::t;
 
 use super::keys::{self, Keys};
 use super::{Store, WriteError};
-use crate::jobs::JobError;
-use crate::key_history::{self, select};
-use crate::restore::path;
+use crate::base::job_error::JobError;
+use crate::history::key_history::{self, select};
+use crate::history::restore::path;
 
 pub(super) struct History<'a> {
     pub(super) client: &'a Client,

@@ -15,7 +15,7 @@ use shared_text::format;
 use super::apply;
 use super::history::History;
 use super::keys::Keys;
-use crate::jobs::JobError;
+use crate::base::job_error::JobError;
 
 /// Applies a proposal, and returns [`PlanEvent::Ended`]. `progress` is passed on to [`apply`].
 pub fn run<'a>(

@@ -18,7 +18,7 @@ use shared_client::{Client, Error};
 use shared_i18n::t;
 
 use super::{Store, TRANSACTION_MAX, WriteError};
-use crate::jobs::JobError;
+use crate::base::job_error::JobError;
 
 /// The most requests for reading a list of keys. A longer list is read by the common prefixes of its names.
 const READS_MAX: usize = 32;

@@ -18,7 +18,7 @@ use futures_util::future::BoxFuture;
 use shared_client::{Error, Failure};
 use shared_i18n::t;
 
-use crate::jobs::JobError;
+use crate::base::job_error::JobError;
 
 /// The size of the first transaction to try. An agent with lower limits names them in its refusal. The limit in bytes
 /// is the size that Raft recommends for a log entry.

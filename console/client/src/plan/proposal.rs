@@ -16,8 +16,8 @@ use shared_i18n::t;
 
 use super::keys::{self, Found, Keys};
 use super::{Store, export_file, history};
-use crate::jobs::JobError;
-use crate::key_history;
+use crate::base::job_error::JobError;
+use crate::history::key_history;
 
 type Notes = Vec<(Mark, String)>;
 

@@ -3,9 +3,9 @@
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
-use console_client::agent_self::parse_identity;
-use console_client::request_error::classify;
-use console_client::{catalog_members, json};
+use console_client::base::agent_self::parse_identity;
+use console_client::base::request_error::classify;
+use console_client::base::{catalog_members, json};
 use console_platform::clock;
 use console_ui::connection::ConnectionError;
 use serde_json::Value;

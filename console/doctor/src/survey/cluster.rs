@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use console_client::{datacenters, json};
+use console_client::base::json;
+use console_client::reach::datacenters;
 use console_ui::model::discovery::Discover;
 use futures_util::future::join_all;
 use serde::Deserialize;

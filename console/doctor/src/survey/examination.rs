@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use console_client::request_error::{classify, summary};
-use console_client::{json, past_events};
+use console_client::base::json;
+use console_client::base::request_error::{classify, summary};
+use console_client::follow::past_events;
 use console_platform::clock;
 use console_ui::subjects::members::member::serf_status;
 use serde::de::IgnoredAny;

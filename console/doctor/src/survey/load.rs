@@ -1,7 +1,7 @@
 //! The part of a survey that tells who writes and reads most, for `console top`.
 
 use color_eyre::eyre::{OptionExt, Result, eyre};
-use console_client::headless::Target;
+use console_client::session::headless::Target;
 use console_platform::executor::Executor;
 use shared_api::top::Top;
 use tokio::time::Instant;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use console_client::{monitor, past_events};
+use console_client::follow::{monitor, past_events};
 use console_platform::clock;
 use shared_api::self_test::LogLine;
 use shared_client::Error;

@@ -34,20 +34,16 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use color_eyre::eyre::{Result, bail};
-pub(crate) use conditions::WHAT as CONDITIONS;
-use console_client::access_path::AccessPath;
-use console_client::headless::Target;
-use console_client::json;
-use console_client::member_status::{ALIVE, LEFT};
-use console_client::request_error::{classify, summary};
+use console_client::base::json;
+use console_client::base::member_status::{ALIVE, LEFT};
+use console_client::base::request_error::{classify, summary};
+use console_client::reach::access_path::AccessPath;
+use console_client::session::headless::Target;
 use console_platform::clock;
 use console_platform::executor::Executor;
 use console_ui::connection::UNRESOLVED_TOKEN;
 use console_ui::model::discovery::Discover;
 use futures_util::future::{join_all, try_join_all};
-pub use load::{Load, load};
-pub(crate) use logs::prepend;
-pub use omissions::Omissions;
 use shared_api::address;
 use shared_api::agent::AgentMember;
 use shared_api::catalog::Node;
@@ -62,6 +58,11 @@ use tokio::time::Instant;
 
 use self::agent::Contact;
 use self::examination::Examined;
+
+pub(crate) use conditions::WHAT as CONDITIONS;
+pub use load::{Load, load};
+pub(crate) use logs::prepend;
+pub use omissions::Omissions;
 
 const SERVERS_MAX: usize = 32;
 const CLIENTS_MAX: usize = 32;

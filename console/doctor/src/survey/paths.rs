@@ -5,8 +5,8 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use console_client::member_status::ALIVE;
-use console_client::request_error::classify;
+use console_client::base::member_status::ALIVE;
+use console_client::base::request_error::classify;
 use futures_util::future::join_all;
 use shared_api::agent::AgentMember;
 use shared_api::self_test::{self, Path, Probe, SelfTest};

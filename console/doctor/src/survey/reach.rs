@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use console_client::access_path::AccessPath;
-use console_client::discovery::settings_at_host;
-use console_client::route;
+use console_client::reach::access_path::AccessPath;
+use console_client::reach::discovery::settings_at_host;
+use console_client::reach::route;
 use console_ui::connection::Route;
 use futures_util::FutureExt;
 use futures_util::future::select_ok;

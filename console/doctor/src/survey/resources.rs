@@ -1,6 +1,6 @@
 //! Reads an agent's metrics and its disk.
 
-use console_client::metrics;
+use console_client::follow::metrics;
 use serde_json::Value;
 use shared_diagnosis::{AgentFacts, Audit, Backups, Disk};
 use shared_i18n::t;

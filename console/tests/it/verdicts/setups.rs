@@ -4,7 +4,7 @@ use std::net::TcpListener;
 use std::sync::Arc;
 
 use agent_launcher::{Host, Production};
-use console_client::headless::Target;
+use console_client::session::headless::Target;
 use console_ui::model::discovery::Discover;
 use shared_client::Settings;
 

@@ -24,11 +24,12 @@ use shared_text::format;
 use tokio::time::timeout;
 
 use self::refusal::{Caller, Refusal};
+use super::labelled;
 use super::reader::are_acls_off;
-use super::{InquiryError, labelled};
-use crate::json;
-use crate::member_status::ALIVE;
-use crate::monitor::{LineSplitter, is_own_request};
+use crate::base::inquiry_error::InquiryError;
+use crate::base::json;
+use crate::base::member_status::ALIVE;
+use crate::follow::monitor::{LineSplitter, is_own_request};
 
 /// How long the log of a Consul agent is followed.
 const LISTEN: Duration = Duration::from_secs(5);

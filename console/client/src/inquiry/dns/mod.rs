@@ -27,8 +27,8 @@ use shared_i18n::t;
 use self::endpoint::{Endpoint, Unreachable, encode};
 use self::explanation::{Criteria, InstanceSet, identity};
 use self::query::{Lookup, Query};
-use super::InquiryError;
 use super::reader::{Reader, hidden_rows};
+use crate::base::inquiry_error::InquiryError;
 
 /// Consul: a response without EDNS never has more answers, whatever `udp_answer_limit` says.
 const PLAIN_UDP_ANSWERS_MAX: usize = 8;

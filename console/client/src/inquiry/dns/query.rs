@@ -3,7 +3,7 @@
 use hickory_proto::rr::{Name, RecordType};
 use shared_cluster::inquiry::Question;
 
-use crate::inquiry::InquiryError;
+use crate::base::inquiry_error::InquiryError;
 
 const KEYWORDS: [&str; 3] = ["service", "node", "query"];
 
