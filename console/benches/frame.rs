@@ -10,10 +10,10 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use console_ui::connection::{AgentId, AgentKind, ConnectionState};
+use console_ui::messages::connection::{AgentId, AgentKind, ConnectionState};
+use console_ui::messages::polled::{InstanceEntry, Polled};
+use console_ui::messages::{Msg, StreamFrame};
 use console_ui::model::{Model, Setup};
-use console_ui::msg::{Msg, StreamFrame};
-use console_ui::polled::{InstanceEntry, Polled};
 use console_ui::update::{refresh_derived, update};
 use console_ui::{keymap, view};
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};

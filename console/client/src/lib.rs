@@ -1,13 +1,10 @@
-//! Connects to agents, and reports their data to the main loop as messages. Each configured agent has a task, its
-//! connector.
+//! Connects to agents, and reports their data to the main loop as messages. Each agent has a task, its connector.
 //!
 //! One agent is in use at a time; if it fails, the first other agent that answers replaces it. From servers that are
 //! not in use, only their Raft state and their elections are read. Every request has a timeout and every queue a limit.
 //! Knows no keys, screens or terminal.
 //!
-//! Each folder uses only those before it: [`base`], [`reach`], [`follow`], [`objects`], [`history`], [`inquiry`],
-//! [`plan`], [`jobs`], [`session`].
-//!
+//! Start at [`session`]; ARCHITECTURE.md has the order of the folders.
 //! Futures with several callers are boxed, because an `async fn` is compiled again wherever it is awaited.
 
 pub mod base;

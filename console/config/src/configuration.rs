@@ -10,14 +10,14 @@ use color_eyre::eyre::{Result, WrapErr, bail, eyre};
 use console_client::base::secret::Secret;
 use console_client::base::settings::Contexts;
 use console_client::reach::consent;
-use console_ui::alerts::AlertSettings;
 use console_ui::keymap::{commands, key_name};
-use console_ui::kind::{ObjectKind, lists};
+use console_ui::messages::Source;
+use console_ui::model::alert_settings::AlertSettings;
 use console_ui::model::consent::Consents;
-use console_ui::model::mark_colors::MarkColors;
+use console_ui::model::kind::{ObjectKind, lists};
 use console_ui::model::screens::SCREENS;
 use console_ui::model::{Model, Preferences};
-use console_ui::msg::Source;
+use console_ui::widget::capabilities::MarkColors;
 use serde::Deserialize;
 use shared_client::Settings;
 use shared_cluster::mark::Mark;
@@ -334,7 +334,7 @@ pub(crate) fn find<T: Copy>(table: &[(&'static str, T)], name: &str) -> Result<T
 #[cfg(test)]
 mod tests {
     use super::*;
-    use console_ui::msg::{Action, Screen};
+    use console_ui::messages::{Action, Screen};
 
     #[track_caller]
     fn check_fault(text: &str, expected: &str) {

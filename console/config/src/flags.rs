@@ -5,7 +5,7 @@ use std::time::Duration;
 use color_eyre::eyre::{Result, bail, eyre};
 use console_client::base::secret::Secret;
 use console_migration::{Command, Program};
-use console_ui::model::Colors;
+use console_ui::widget::capabilities::Colors;
 use shared_api::address::ADDRESS_DEFAULT;
 use shared_i18n::Language;
 

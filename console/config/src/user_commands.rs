@@ -1,8 +1,8 @@
 //! `[commands.NAME]` of `console.toml`: a user's command for the selected row.
 
 use console_ui::keymap::commands;
-use console_ui::keymap::user_commands::UserCommand;
-use console_ui::kind::ObjectKind;
+use console_ui::messages::user_command::UserCommand;
+use console_ui::model::kind::ObjectKind;
 use serde::Deserialize;
 
 use crate::configuration::{Fault, check_key, find};

@@ -4,9 +4,9 @@ use std::collections::HashSet;
 use std::path::PathBuf;
 
 use console_recording::recorded_model;
-use console_ui::connection::AgentKind;
+use console_ui::cluster::event_log::Kind;
+use console_ui::messages::connection::AgentKind;
 use console_ui::model::Model;
-use console_ui::subjects::events::state::Kind;
 use shared_api::conditions;
 use shared_cluster::health::Health;
 use shared_diagnosis::{LogEntry, interruptions};

@@ -9,7 +9,7 @@ use console_client::base::request_error::classify;
 use console_client::base::settings::REQUEST_TIMEOUT;
 use console_client::jobs::exec::{self, Input};
 use console_client::jobs::save_snapshot;
-use console_ui::connection::ConnectionError;
+use console_ui::messages::connection::ConnectionError;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use serde_json::Value;

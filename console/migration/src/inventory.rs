@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use agent_state_file::{Record, StateError, StateReader};
 use console_client::base::job_error::JobError;
-use console_ui::job::Outcome;
+use console_ui::messages::job::Outcome;
 use serde::Deserialize;
 use shared_client::{Answer, Client};
 use shared_cluster::mark::Mark;

@@ -22,7 +22,7 @@ use std::collections::BTreeSet;
 
 use console_client::session::headless::Target;
 use console_platform::executor::Executor;
-use console_ui::job::Outcome;
+use console_ui::messages::job::Outcome;
 use shared_client::{Client, Settings};
 use shared_cluster::mark::Mark;
 use shared_i18n::t;

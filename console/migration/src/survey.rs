@@ -6,7 +6,7 @@ use console_client::base::settings::REQUEST_TIMEOUT;
 use console_client::reach::{discovery, own_agent};
 use console_client::session::headless::Target;
 use console_rehearsal::succession::{self, Unfit};
-use console_ui::model::discovery::Discover;
+use console_ui::messages::effect::Discover;
 use console_ui::model::rollout::{PlanError, is_plain};
 use futures_util::future::try_join_all;
 use serde_json::Value;

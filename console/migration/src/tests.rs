@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use console_client::base::job_error::JobError;
-use console_ui::connection::ConnectionError;
+use console_ui::messages::connection::ConnectionError;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use shared_cluster::mark::Mark;

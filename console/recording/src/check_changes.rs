@@ -3,8 +3,8 @@
 
 use std::collections::HashMap;
 
-use console_ui::polled::Polled;
-use console_ui::subjects::checks::state::CheckKey;
+use console_ui::messages::check::CheckKey;
+use console_ui::messages::polled::Polled;
 use shared_api::health::HealthCheck;
 use shared_cluster::health::Health;
 use shared_time::WallTime;

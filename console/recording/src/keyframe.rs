@@ -6,9 +6,9 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use console_ui::connection::{AgentId, Listing};
-use console_ui::msg::{Msg, Source, StreamFrame};
-use console_ui::polled::Polled;
+use console_ui::messages::connection::{AgentId, Listing};
+use console_ui::messages::polled::Polled;
+use console_ui::messages::{Msg, Source, StreamFrame};
 use serde_json::{Value, json};
 use shared_events::{
     AgentEvent, Body, CheckEvent, ElectionEvent, Event, MemberEvent, Pool, RaftEvent, ReplicationEvent,

@@ -18,10 +18,10 @@ use std::time::Duration;
 use std::{fs, io};
 
 use console_platform::clock;
-use console_ui::kind::detail::{FIELDS_MAX, Field};
+use console_ui::messages::Seek;
+use console_ui::messages::field::{FIELDS_MAX, Field};
 use console_ui::model::Model;
 use console_ui::model::history::{LoadedSegment, Step};
-use console_ui::msg::Seek;
 use serde::{Deserialize, Serialize};
 use shared_client::Settings;
 use shared_i18n::t;

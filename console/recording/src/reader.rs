@@ -10,12 +10,12 @@ use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 
 use console_client::base::json;
-use console_ui::connection::{AgentId, ConnectionState};
+use console_ui::cluster::event_log::EventLog;
+use console_ui::messages::connection::{AgentId, ConnectionState};
+use console_ui::messages::polled::Polled;
+use console_ui::messages::{Msg, Seek, SeekTo};
 use console_ui::model::history::{History, LoadedSegment, Retention, Step, StepFilter};
 use console_ui::model::{Model, Setup};
-use console_ui::msg::{Msg, Seek, SeekTo};
-use console_ui::polled::Polled;
-use console_ui::subjects::events::state::EventLog;
 use console_ui::update::{refresh_derived, update};
 use flate2::bufread::MultiGzDecoder;
 use shared_time::WallTime;

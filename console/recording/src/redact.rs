@@ -6,7 +6,7 @@
 
 use std::borrow::Cow;
 
-use console_ui::msg::Msg;
+use console_ui::messages::Msg;
 use regex_lite::{Captures, Regex};
 use serde_json::Value;
 use shared_client::Settings;
@@ -141,7 +141,7 @@ mod tests {
     use shared_time::WallTime;
 
     use super::*;
-    use console_ui::connection::AgentId;
+    use console_ui::messages::connection::AgentId;
 
     #[test]
     fn keys_of_locks_are_not_recorded() {

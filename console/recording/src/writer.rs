@@ -12,9 +12,9 @@ use std::io::{self, BufReader, BufWriter, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use console_ui::messages::polled::Polled;
+use console_ui::messages::{Msg, Source};
 use console_ui::model::history::{History, Step};
-use console_ui::msg::{Msg, Source};
-use console_ui::polled::Polled;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use shared_client::Settings;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use console_client::base::member_status::LEFT;
 use console_client::reach::discovery::settings_at_host;
 use console_client::session::headless::Target;
-use console_ui::model::discovery::Discover;
+use console_ui::messages::effect::Discover;
 use futures_util::future::join_all;
 use serde_json::Value;
 use shared_api::agent::AgentMember;

@@ -28,7 +28,7 @@ use console_platform::clock;
 use console_terminal::main_loop::{DemoControl, Launch, Next};
 use console_terminal::terminal;
 use console_terminal::visited::Visited;
-use console_ui::msg::{DemoAction, DemoFault, FaultKind};
+use console_ui::messages::{DemoAction, DemoFault, FaultKind};
 use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 use rustix::process::{Pid, Signal, getpid, getppid, kill_process};
 use shared_client::Settings;

@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use console_ui::alerts::Channel;
+use console_ui::model::alert_settings::Channel;
 use shared_text::format;
 
 /// The longest text of a notification, since terminals limit the length of an escape sequence.

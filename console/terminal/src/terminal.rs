@@ -13,7 +13,7 @@ use base64::engine::general_purpose::STANDARD;
 use color_eyre::config::{HookBuilder, Theme};
 use color_eyre::eyre::{Result, WrapErr, bail};
 use console_platform::clock;
-use console_ui::model::{Colors, TerminalCapabilities};
+use console_ui::widget::capabilities::{Colors, TerminalCapabilities};
 use crossterm::cursor::{Hide, Show};
 use crossterm::event::{DisableBracketedPaste, EnableBracketedPaste};
 use crossterm::style::ResetColor;

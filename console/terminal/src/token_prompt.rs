@@ -5,10 +5,10 @@ use std::io::{self, Write};
 
 use console_client::base::secret::Secret;
 use console_platform::TerminalInput;
-use console_ui::connection::{ConnectionError, ConnectionState};
-use console_ui::model::cluster::Cluster;
-use console_ui::msg::Source;
-use console_ui::text_width;
+use console_ui::cluster::Cluster;
+use console_ui::messages::Source;
+use console_ui::messages::connection::{ConnectionError, ConnectionState};
+use console_ui::text::text_width;
 use crossterm::event::{Event, KeyCode, KeyEvent, KeyModifiers};
 use crossterm::terminal::{disable_raw_mode, enable_raw_mode};
 use shared_i18n::t;

@@ -5,7 +5,8 @@ use std::io::{self, Write};
 use std::process::Command;
 
 use console_platform::TerminalInput;
-use console_ui::update::user_command::{Invocation, PREFIX};
+use console_ui::messages::user_command::Invocation;
+use console_ui::update::user_command::PREFIX;
 use crossterm::event::Event;
 use crossterm::terminal::{disable_raw_mode, enable_raw_mode};
 use shared_client::Settings;
@@ -75,8 +76,8 @@ fn wait_for_key(input: &mut TerminalInput) -> io::Result<()> {
 
 #[cfg(all(test, unix))]
 mod tests {
-    use console_ui::connection::AgentId;
-    use console_ui::keymap::user_commands::UserCommand;
+    use console_ui::messages::connection::AgentId;
+    use console_ui::messages::user_command::UserCommand;
 
     use super::*;
 

@@ -1,7 +1,7 @@
 //! Keeps the datacenters that the screen has shown, so that a return finds their events, actions and undo.
 
 use color_eyre::eyre::Result;
-use console_ui::visit::Kept;
+use console_ui::update::visit::Kept;
 
 use crate::main_loop::{self, Closed, DemoControl, Launch, Next};
 

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use agent_simulator::simulate;
 use console_platform::executor::Executor;
-use console_ui::connection::{ConnectionError, ConnectionState, Listing};
-use console_ui::polled::Polled;
+use console_ui::messages::connection::{ConnectionError, ConnectionState, Listing};
+use console_ui::messages::polled::Polled;
 use serde_json::json;
 
 use crate::dev_agent::{DevAgent, TOKEN};

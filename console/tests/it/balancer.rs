@@ -5,11 +5,11 @@ use std::sync::{Arc, Mutex};
 
 use agent_simulator::simulate;
 use console_platform::executor::Executor;
-use console_ui::change_request::Response;
-use console_ui::connection::{AgentId, Destination, Route};
-use console_ui::msg::{Effect, Msg, Source};
-use console_ui::node_agent::{NodeAgent, Purpose, Way, WayError};
-use console_ui::polled::Polled;
+use console_ui::messages::change_request::Response;
+use console_ui::messages::connection::{AgentId, Destination, Route};
+use console_ui::messages::node_agent::{NodeAgent, Purpose, Way, WayError};
+use console_ui::messages::polled::Polled;
+use console_ui::messages::{Effect, Msg, Source};
 use shared_cluster::change_request::ChangeRequest;
 
 use crate::fake_agent::{FakeAgent, Reply, TestClient, agent_self, hashicorp, status};

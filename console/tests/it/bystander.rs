@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 use agent_launcher::{Agent, scratch};
 use console_fixture as fixture;
 use console_ui::keymap::commands::{self, Run};
-use console_ui::msg::Action;
+use console_ui::messages::Action;
 use tempfile::TempDir;
 
 use crate::dev_agent::{DevAgent, GOSSIP_KEY, TOKEN};

@@ -1,7 +1,7 @@
 //! The lists that the palette opens, filled by a real agent.
 
-use console_ui::kind::ObjectKind;
-use console_ui::msg::Screen;
+use console_ui::messages::Screen;
+use console_ui::model::kind::ObjectKind;
 use serde_json::json;
 
 use crate::dev_agent::DevAgent;

@@ -4,10 +4,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use agent_simulator::simulate;
 use console_platform::executor::Executor;
-use console_ui::msg::{CatalogWatch, Effect};
-use console_ui::polled::Polled;
+use console_ui::messages::changes::{Origin, Subject};
+use console_ui::messages::polled::Polled;
+use console_ui::messages::{CatalogWatch, Effect};
 use console_ui::subjects::changes::kind::CHANGES;
-use console_ui::subjects::changes::state::{Origin, Subject};
 use serde_json::Value;
 
 use crate::dev_agent::DevAgent;
@@ -33,7 +33,7 @@ fn the_changes_of_hashicorps_servers_are_derived_from_their_lists() {
             }
         });
         let mut client = TestClient::new(&[&fake.address]);
-        client.client.perform(Effect::Watch(CatalogWatch { lists: vec![&CHANGES], ..CatalogWatch::default() }));
+        client.client.perform(Effect::Watch(CatalogWatch { lists: vec![CHANGES.id], ..CatalogWatch::default() }));
         let mut found = Vec::new();
         for _ in 0..ROUNDS_MAX {
             let pick = |polled: &Polled| if let Polled::Changes(report) = polled { Some(report.clone()) } else { None };

@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicU8, Ordering};
 
 use agent_simulator::simulate;
 use console_client::base::settings::QUEUE_CAPACITY;
-use console_ui::connection::{AgentId, AgentKind, ConnectionError, ConnectionState};
-use console_ui::msg::{Effect, Msg, PollError, Source, StreamFrame};
-use console_ui::polled::Polled;
+use console_ui::messages::connection::{AgentId, AgentKind, ConnectionError, ConnectionState};
+use console_ui::messages::polled::Polled;
+use console_ui::messages::{Effect, Msg, PollError, Source, StreamFrame};
 use shared_events::Level;
 use tokio::runtime::Runtime;
 use tokio::sync::Notify;

@@ -2,10 +2,10 @@
 
 use agent_simulator::simulate;
 use console_platform::executor::Executor;
-use console_ui::connection::AgentId;
-use console_ui::msg::{CatalogWatch, Effect, Msg, PollError, Source};
-use console_ui::node_agent::{NodeAgent, Purpose, Way};
-use console_ui::polled::Polled;
+use console_ui::messages::connection::AgentId;
+use console_ui::messages::node_agent::{NodeAgent, Purpose, Way};
+use console_ui::messages::polled::Polled;
+use console_ui::messages::{CatalogWatch, Effect, Msg, PollError, Source};
 
 use crate::fake_agent::{FakeAgent, Reply, TestClient, agent_self, event, json, status};
 

@@ -1,8 +1,8 @@
 //! Every key of the key table, on every screen of the real program.
 
 use console_ui::keymap::TABLE;
+use console_ui::messages::Action;
 use console_ui::model::screens::SCREENS;
-use console_ui::msg::Action;
 use crossterm::event::{KeyCode, KeyModifiers};
 
 use crate::pseudo_terminal::{Console, console};

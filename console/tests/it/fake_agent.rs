@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use console_client::base::settings::{Periods, QUEUE_CAPACITY};
 use console_client::session::Client;
-use console_ui::connection::{AgentId, ConnectionError, ConnectionState};
-use console_ui::msg::{Msg, PollError, Source};
-use console_ui::polled::Polled;
+use console_ui::messages::connection::{AgentId, ConnectionError, ConnectionState};
+use console_ui::messages::polled::Polled;
+use console_ui::messages::{Msg, PollError, Source};
 use shared_client::Settings;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::timeout;

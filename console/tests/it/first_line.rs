@@ -3,7 +3,7 @@
 use agent_simulator::simulate;
 use console_client::session::headless::Target;
 use console_fixture::IDS;
-use console_ui::model::discovery::Discover;
+use console_ui::messages::effect::Discover;
 use serde_json::json;
 use shared_client::Settings;
 

@@ -1,8 +1,8 @@
 //! The history of keys at real agents, and restores from it.
 
 use agent_simulator::simulate;
-use console_ui::subjects::keys::plan::Intent;
-use console_ui::subjects::keys::restore::query::Origin;
+use console_ui::messages::key_plan::Intent;
+use console_ui::messages::key_query::Origin;
 
 use crate::dev_agent::DevAgent;
 use crate::fake_agent::{FakeAgent, hashicorp};

@@ -10,11 +10,11 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use console_ui::keymap::{TABLE, commands};
-use console_ui::kind::ObjectKind;
+use console_ui::messages::{Action, Screen};
 use console_ui::model::Model;
 use console_ui::model::export::Format;
+use console_ui::model::kind::ObjectKind;
 use console_ui::model::screens::{self, SCREENS};
-use console_ui::msg::{Action, Screen};
 use console_ui::subjects::answer::kind::ANSWER;
 use console_verbs::cli::{Verb, verbs};
 use flate2::read::MultiGzDecoder;

@@ -5,8 +5,8 @@ use agent_simulator::simulate;
 use console_client::reach::discovery;
 use console_fixture::AGENT;
 use console_platform::executor::Executor;
-use console_ui::connection::ConnectionError;
-use console_ui::msg::{Effect, ListedServer, Msg};
+use console_ui::messages::connection::ConnectionError;
+use console_ui::messages::{Effect, ListedServer, Msg};
 use shared_client::Settings;
 
 use crate::dev_agent::{DevAgent, TOKEN};

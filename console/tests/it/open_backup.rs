@@ -7,9 +7,9 @@ use agent_simulator::simulate;
 use console_client::history::restore;
 use console_client::inquiry::backup_file;
 use console_platform::executor::Executor;
-use console_ui::subjects::keys::backup::contents::{Backup, Entries, Entry, Section};
-use console_ui::subjects::keys::plan::{Intent, Proposal};
-use console_ui::subjects::keys::restore::query::{Origin, Query, Reply, Selection};
+use console_ui::messages::backup::{Backup, Entries, Entry, Section};
+use console_ui::messages::key_plan::{Intent, Proposal};
+use console_ui::messages::key_query::{Origin, Query, Reply, Selection};
 use serde_json::json;
 
 use crate::dev_agent::{DevAgent, TOKEN};

@@ -8,8 +8,8 @@ use console_client::jobs::forecast;
 use console_client::plan::job;
 use console_plan::journal::Journal;
 use console_platform::executor::Executor;
-use console_ui::actions::forecast::{Change, Forecast};
-use console_ui::subjects::keys::plan::{Intent, PlanEvent, PlanRequest, Proposal, Record};
+use console_ui::messages::forecast::{Change, Forecast};
+use console_ui::messages::key_plan::{Intent, PlanEvent, PlanRequest, Proposal, Record};
 use serde_json::json;
 use shared_client::Settings;
 

@@ -1,8 +1,9 @@
 //! The commands of `console.toml`: their variables, their guards, and a run in a terminal.
 
 use console_config::configuration::Configuration;
-use console_fixture::{self as fixture, Scenario, assert_shows, member};
-use console_ui::msg::{Action, Effect, Msg};
+use console_fixture as fixture;
+use console_fixture::{Scenario, assert_shows, member};
+use console_ui::messages::{Action, Effect, Msg};
 use console_ui::update::update;
 use shared_events::{Body, MemberEvent, MemberStatus};
 

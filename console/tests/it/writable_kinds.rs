@@ -1,11 +1,12 @@
 //! `E`, `e` and `X` on every writable kind, and the restore of a whole snapshot: a model against a whole agent.
 
 use agent_simulator::simulate;
-use console_fixture::{self as fixture, answer, assert_hides};
+use console_fixture as fixture;
+use console_fixture::{answer, assert_hides};
 use console_plan::document::ObjectType;
-use console_ui::actions::Confirmation;
-use console_ui::connection::AgentKind;
-use console_ui::kind::ObjectKind;
+use console_ui::messages::connection::AgentKind;
+use console_ui::model::actions::Confirmation;
+use console_ui::model::kind::ObjectKind;
 use console_ui::subjects::access::auth_methods::AUTH_METHODS;
 use console_ui::subjects::access::roles::ROLES;
 use console_ui::subjects::catalog::all_instances::ALL_INSTANCES;

@@ -1,26 +1,18 @@
 //! The console's screens, in the Elm architecture. Uses no network, files, clock or terminal.
 //!
-//! Reading order: [`msg`] has messages and effects, [`model`] the state, [`update`] the state changes, [`keymap`]
-//! the keys, [`view`] the drawing. `console/client` and `console/terminal` perform the effects. `view` cannot send
-//! messages or change the model. [`actions`] has all about each change to a cluster.
+//! Each folder uses only those before it: [`text`], [`messages`], [`table`], [`cluster`], `observe`, [`widget`],
+//! [`model`], [`panes`], [`subjects`], [`keymap`], [`update`], [`view`]. `console/client` and `console/terminal`
+//! perform the effects. `view` cannot send messages or change the model.
 
-pub mod actions;
-pub mod alerts;
-pub mod change_request;
-pub mod connection;
-pub mod job;
+pub mod cluster;
 pub mod keymap;
-pub mod kind;
-pub mod lookup;
+pub mod messages;
 pub mod model;
-pub mod msg;
-pub mod node_agent;
-pub mod polled;
+mod observe;
+pub mod panes;
 pub mod subjects;
-pub mod text_field;
-pub mod text_width;
-pub mod theme;
+pub mod table;
+pub mod text;
 pub mod update;
 pub mod view;
-pub mod visit;
 pub mod widget;

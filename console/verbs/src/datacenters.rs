@@ -5,7 +5,7 @@ use console_client::reach::datacenters::{self, REQUEST_LIMIT};
 use console_client::session::headless::Target;
 use console_config::options::Options;
 use console_platform::executor::Executor;
-use console_ui::model::discovery::Discover;
+use console_ui::messages::effect::Discover;
 use shared_api::address;
 use shared_client::{Client, Settings};
 use shared_cluster::mark::Mark;

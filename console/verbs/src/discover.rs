@@ -6,8 +6,9 @@ use color_eyre::eyre::{Result, bail};
 use console_client::reach::discovery;
 use console_client::session::headless::{Observer, Target};
 use console_platform::executor::Executor;
-use console_ui::model::agent::Agent;
-use console_ui::model::discovery::{Discover, unconnected};
+use console_ui::cluster::agent::Agent;
+use console_ui::messages::effect::Discover;
+use console_ui::model::discovery::unconnected;
 use serde_json::json;
 
 use crate::status::Report;

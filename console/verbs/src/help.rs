@@ -1,7 +1,7 @@
 //! The help of the program, and that of each verb.
 
 use console_config::flags::{FLAGS, Flag, SCREEN};
-use console_ui::text_width;
+use console_ui::text::text_width;
 
 use crate::cli::{Group, Verb, verbs};
 

@@ -1,6 +1,7 @@
 //! Keeps the tables of `assets/docs/console-reference.md` equal to the program's keys and verbs.
 
-use console_ui::keymap::{Binding, Group, KeySet, TABLE, Valid};
+use console_ui::keymap::{Binding, Group, TABLE, Valid};
+use console_ui::model::kind::key_set::KeySet;
 use shared_testing::{assert_sections, table};
 
 use crate::cli::{Group as VerbGroup, Verb, listed_verbs};

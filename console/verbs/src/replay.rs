@@ -9,7 +9,7 @@ use console_config::options::Options;
 use console_platform::clock;
 use console_recording::{Limits, Recording};
 use console_terminal::main_loop::{self, Launch, RecordingSource};
-use console_ui::msg::{Screen, Seek, SeekTo};
+use console_ui::messages::{Screen, Seek, SeekTo};
 use shared_client::Settings;
 use shared_time::WallTime;
 

@@ -5,7 +5,7 @@ use std::fmt::Write;
 use color_eyre::eyre::Result;
 use console_client::session::headless::Target;
 use console_doctor::survey::{self, Load};
-use console_ui::text_width;
+use console_ui::text::text_width;
 use serde_json::json;
 use shared_api::top::{Caller, Top};
 use shared_cluster::wording::names;

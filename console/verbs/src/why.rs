@@ -4,7 +4,7 @@ use color_eyre::eyre::{Result, bail};
 use console_client::jobs;
 use console_client::session::headless::Target;
 use console_platform::executor::Executor;
-use console_ui::job::Job;
+use console_ui::messages::job::Job;
 use serde_json::json;
 use shared_cluster::mark::Mark;
 use shared_text::format::clean;

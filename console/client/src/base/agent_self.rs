@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use console_ui::connection::Identity;
+use console_ui::messages::connection::Identity;
 use serde_json::Value;
 
 /// The agent's identity, or none if the response is not from a Consul agent.

@@ -3,7 +3,7 @@
 //! A decoder is compiled again for each package and each kind of reader that uses it. Through these functions,
 //! recordings and the doctor reuse the decoders that this package compiles for its polls.
 
-use console_ui::msg::Msg;
+use console_ui::messages::Msg;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use shared_api::acl::Token;

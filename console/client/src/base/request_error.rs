@@ -1,8 +1,8 @@
 //! Classifies errors of the HTTP client: either a single endpoint failed ([`PollError`]), or the connection to the
 //! agent ([`ConnectionError`]).
 
-use console_ui::connection::ConnectionError;
-use console_ui::msg::PollError;
+use console_ui::messages::PollError;
+use console_ui::messages::connection::ConnectionError;
 use shared_client::{Client, Error, Failure};
 use shared_i18n::t;
 

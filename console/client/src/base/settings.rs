@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use console_ui::msg::Source;
+use console_ui::messages::Source;
 use shared_client::Settings;
 
 /// Capacity of the queue to the main loop. When it is full, the connectors wait.

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use console_ui::connection::AgentId;
+use console_ui::messages::connection::AgentId;
 use tokio::sync::watch;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use console_platform::clock;
-use console_ui::connection::{AgentId, ConnectionError, ConnectionState, Identity, Listing, Route};
-use console_ui::msg::{CatalogPurpose, CatalogWatch, Msg, PollError, Source, StreamFrame};
-use console_ui::polled::Polled;
+use console_ui::messages::connection::{AgentId, ConnectionError, ConnectionState, Identity, Listing, Route};
+use console_ui::messages::polled::Polled;
+use console_ui::messages::{CatalogPurpose, CatalogWatch, Msg, PollError, Source, StreamFrame};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use serde::de::DeserializeOwned;

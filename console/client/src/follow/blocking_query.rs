@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use console_platform::clock;
-use console_ui::connection::ConnectionError;
-use console_ui::msg::{PollError, Source};
-use console_ui::polled::Polled;
+use console_ui::messages::connection::ConnectionError;
+use console_ui::messages::polled::Polled;
+use console_ui::messages::{PollError, Source};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use serde::de::DeserializeOwned;

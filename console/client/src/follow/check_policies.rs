@@ -6,9 +6,9 @@
 use std::time::Duration;
 
 use console_platform::clock;
-use console_ui::msg::Msg;
-use console_ui::node_agent::NodeAgent;
-use console_ui::polled::Polled;
+use console_ui::messages::Msg;
+use console_ui::messages::node_agent::NodeAgent;
+use console_ui::messages::polled::Polled;
 use shared_api::address;
 use shared_client::sse::{self, Item, Parser};
 use shared_client::{Client, Settings};

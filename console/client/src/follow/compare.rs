@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use console_platform::clock;
-use console_ui::connection::{AgentId, ConnectionError};
-use console_ui::msg::Msg;
-use console_ui::polled::{AgentView, Polled};
+use console_ui::messages::Msg;
+use console_ui::messages::connection::{AgentId, ConnectionError};
+use console_ui::messages::polled::{AgentView, Polled};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use shared_api::agent::AgentMember;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use console_ui::connection::ConnectionError;
-use console_ui::msg::Source;
-use console_ui::polled::Polled;
+use console_ui::messages::Source;
+use console_ui::messages::connection::ConnectionError;
+use console_ui::messages::polled::Polled;
 use shared_api::conditions::{Conditions, PATH};
 
 use super::agent_session::AgentSession;

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use console_platform::clock;
-use console_ui::connection::{AgentKind, ConnectionError, ConnectionState, Route};
-use console_ui::msg::Msg;
+use console_ui::messages::Msg;
+use console_ui::messages::connection::{AgentKind, ConnectionError, ConnectionState, Route};
 use rand::rngs::SmallRng;
 use shared_api::address;
 use shared_events::Level;

@@ -3,7 +3,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use console_ui::connection::ConnectionError;
+use console_ui::messages::connection::ConnectionError;
 use serde_json::Value;
 use shared_client::{Answer, Error, Failure};
 use shared_events::Level;

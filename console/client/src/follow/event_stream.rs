@@ -7,8 +7,8 @@
 use std::time::Duration;
 
 use console_platform::clock;
-use console_ui::connection::{AgentKind, ConnectionError};
-use console_ui::msg::{Msg, StreamFrame};
+use console_ui::messages::connection::{AgentKind, ConnectionError};
+use console_ui::messages::{Msg, StreamFrame};
 use serde_json::Value;
 use shared_client::sse::{self, Item, Parser};
 use shared_client::{Answer, Error, Failure};

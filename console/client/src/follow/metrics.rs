@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use console_ui::connection::ConnectionError;
-use console_ui::msg::Source;
-use console_ui::polled::Polled;
-use console_ui::subjects::metrics::state::{INTERVAL_S, Sample};
+use console_ui::cluster::metrics::INTERVAL_S;
+use console_ui::messages::Source;
+use console_ui::messages::connection::ConnectionError;
+use console_ui::messages::polled::{Polled, Sample};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use serde_json::Value;

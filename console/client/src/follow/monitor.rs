@@ -4,9 +4,9 @@
 
 use std::time::Duration;
 
-use console_ui::connection::ConnectionError;
-use console_ui::kind::ObjectKind;
-use console_ui::msg::{PollError, Source};
+use console_ui::messages::connection::ConnectionError;
+use console_ui::messages::{PollError, Source};
+use console_ui::model::kind::ObjectKind;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use rand::rngs::SmallRng;
@@ -247,14 +247,14 @@ mod tests {
     fn every_polled_endpoint_is_hidden() {
         // The source files that send single requests. Every other file of the package counts as polling.
         const NOT_POLLING: &[&str] = &[
-            "backup_comparison.rs",
-            "datacenters.rs",
+            "history/backup_comparison.rs",
             "inquiry",
             "jobs",
-            "lookups.rs",
             "objects",
-            "permissions.rs",
             "plan",
+            "reach/datacenters.rs",
+            "reach/permissions.rs",
+            "session/lookups.rs",
         ];
         // The polled paths whose log lines stay visible, because hiding the console's reads of keys would also hide
         // those of all applications. Only the read of the whole store is hidden, which the list of locks polls.

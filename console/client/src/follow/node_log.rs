@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use console_platform::clock;
-use console_ui::connection::ConnectionError;
-use console_ui::msg::Msg;
-use console_ui::node_agent::{Attempt, WayError};
-use console_ui::subjects::events::node_log::{Link, LogReport, LogWatch};
-use console_ui::subjects::events::state::level_word;
+use console_ui::cluster::event_log::level_word;
+use console_ui::messages::Msg;
+use console_ui::messages::connection::ConnectionError;
+use console_ui::messages::node_agent::{Attempt, WayError};
+use console_ui::messages::node_log::{Link, LogReport, LogWatch};
 use rand::rngs::SmallRng;
 use shared_client::{Client, Settings};
 use shared_events::{Body, Event, LogEvent};

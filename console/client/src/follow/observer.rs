@@ -7,8 +7,8 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use console_ui::connection::{AgentKind, ConnectionError, ConnectionState};
-use console_ui::polled::Polled;
+use console_ui::messages::connection::{AgentKind, ConnectionError, ConnectionState};
+use console_ui::messages::polled::Polled;
 use serde_json::Value;
 use shared_api::address;
 

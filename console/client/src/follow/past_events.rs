@@ -1,7 +1,7 @@
 //! Reads the events that a Quorate agent has buffered from before this console connected.
 
-use console_ui::connection::ConnectionError;
-use console_ui::polled::Polled;
+use console_ui::messages::connection::ConnectionError;
+use console_ui::messages::polled::Polled;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use shared_client::Request;

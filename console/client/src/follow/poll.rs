@@ -7,9 +7,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use console_ui::connection::{AgentKind, ConnectionError, RetryJoin};
-use console_ui::msg::{CatalogPurpose, PollError, ServerKind, Source};
-use console_ui::polled::{CheckRow, Polled};
+use console_ui::messages::connection::{AgentKind, ConnectionError, RetryJoin};
+use console_ui::messages::polled::{CheckRow, Polled};
+use console_ui::messages::{CatalogPurpose, PollError, ServerKind, Source};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, select_all};
 use serde::de::DeserializeOwned;

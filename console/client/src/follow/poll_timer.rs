@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use console_ui::connection::ConnectionError;
-use console_ui::msg::{PollError, Source};
+use console_ui::messages::connection::ConnectionError;
+use console_ui::messages::{PollError, Source};
 use rand::rngs::SmallRng;
 use tokio::sync::watch::Receiver;
 

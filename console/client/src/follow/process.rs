@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use console_ui::connection::AgentId;
-use console_ui::msg::Msg;
+use console_ui::messages::Msg;
+use console_ui::messages::connection::AgentId;
 use serde_json::Value;
 use shared_client::{Client, Failure, Settings};
 use tokio::sync::mpsc;

@@ -1,10 +1,11 @@
 //! Watches the request of each kind of object while its screen is open.
 
-use console_ui::connection::ConnectionError;
-use console_ui::kind::ObjectKind;
-use console_ui::kind::resource::{ListRequest, ListResponse};
-use console_ui::msg::{CatalogWatch, Source};
-use console_ui::polled::Polled;
+use console_ui::messages::connection::ConnectionError;
+use console_ui::messages::list_response::ListResponse;
+use console_ui::messages::polled::Polled;
+use console_ui::messages::{CatalogWatch, Source};
+use console_ui::model::kind::ObjectKind;
+use console_ui::model::kind::resource::ListRequest;
 use console_ui::subjects::access::tokens::{self, TOKENS};
 use futures_util::FutureExt;
 use futures_util::future::select_all;

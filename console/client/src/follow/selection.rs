@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use console_ui::connection::ConnectionError;
-use console_ui::msg::CatalogWatch;
-use console_ui::polled::Polled;
+use console_ui::messages::CatalogWatch;
+use console_ui::messages::connection::ConnectionError;
+use console_ui::messages::polled::Polled;
 use serde::de::DeserializeOwned;
 use shared_client::Request;
 

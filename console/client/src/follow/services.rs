@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use console_ui::connection::ConnectionError;
-use console_ui::msg::Source;
-use console_ui::polled::Polled;
+use console_ui::messages::Source;
+use console_ui::messages::connection::ConnectionError;
+use console_ui::messages::polled::Polled;
 use tokio::time::timeout;
 
 use super::agent_session::AgentSession;

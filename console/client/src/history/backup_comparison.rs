@@ -1,7 +1,7 @@
 //! Reads the live data of a cluster into the form that a backup has, so that the two can be compared.
 
-use console_ui::subjects::keys::backup::contents::{Entries, Entry, Section};
-use console_ui::subjects::keys::restore::query::Selection;
+use console_ui::messages::backup::{Entries, Entry, Section};
+use console_ui::messages::key_query::Selection;
 use serde_json::Value;
 use shared_api::catalog::{NodeService, ServiceNode};
 use shared_api::kv::KvPair;

@@ -1,7 +1,7 @@
 //! Reads the history of keys.
 
 use console_plan::Plan;
-use console_ui::subjects::keys::restore::query::{BulkWrite, Selection};
+use console_ui::messages::key_query::{BulkWrite, Selection};
 use shared_api::kv_history::{HISTORY_PATH, History, Prefix, View};
 use shared_client::{Client, Request};
 use shared_cluster::mark::Mark;

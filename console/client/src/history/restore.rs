@@ -1,6 +1,6 @@
 //! Answers the queries about earlier states of keys.
 
-use console_ui::subjects::keys::restore::query::{Query, Reply, Selection};
+use console_ui::messages::key_query::{Query, Reply, Selection};
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, TryFutureExt};
 use shared_client::{Client, Settings};

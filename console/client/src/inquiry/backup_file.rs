@@ -7,7 +7,7 @@ use std::path::Path;
 
 use agent_state_file::{Record, StateError, StateReader};
 use color_eyre::eyre::{Result, WrapErr, eyre};
-use console_ui::subjects::keys::backup::contents::{Backup, Entry};
+use console_ui::messages::backup::{Backup, Entry};
 use shared_api::acl::Link;
 use shared_files::memory;
 use shared_snapshot::{Error, Metadata};

@@ -1,7 +1,7 @@
 //! Reads the keys below a folder, and makes excerpts of their values that leave secrets out.
 
-use console_ui::subjects::keys::backup::contents::{Entries, Entry};
-use console_ui::subjects::keys::restore::query::Selection;
+use console_ui::messages::backup::{Entries, Entry};
+use console_ui::messages::key_query::Selection;
 use shared_acl::Resource;
 use shared_api::kv::KvPair;
 use shared_client::Client;

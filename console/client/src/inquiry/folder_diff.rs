@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use console_ui::subjects::keys::backup::contents::Entry;
+use console_ui::messages::backup::Entry;
 use shared_client::{Client, Settings};
 use shared_cluster::inquiry::{Answer, AnswerRow, Question, Subject};
 use shared_cluster::mark::Mark;

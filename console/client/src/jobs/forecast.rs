@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use console_ui::actions::forecast::{Change, Forecast};
+use console_ui::messages::forecast::{Change, Forecast};
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, TryFutureExt};
 use shared_client::{Client, Settings};

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use console_ui::job::KeyringStep;
+use console_ui::messages::job::KeyringStep;
 use rand::TryRng;
 use rand::rngs::SysRng;
 use serde_json::json;

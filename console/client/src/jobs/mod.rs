@@ -14,7 +14,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use console_plan::document::ObjectType;
-use console_ui::job::{InstanceAt, Job, NewSecret, Outcome};
+use console_ui::messages::job::{InstanceAt, Job, NewSecret, Outcome};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use serde_json::Value;

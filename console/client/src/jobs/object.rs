@@ -1,11 +1,10 @@
 //! The jobs and the forecast of the dialogs that write and delete objects.
 
 use console_plan::document::{Fields, ObjectType, secrets, text_of};
-use console_ui::actions::forecast::Forecast;
-use console_ui::actions::object::acl_object;
-use console_ui::actions::object::write::Version;
-use console_ui::job::{NewSecret, ObjectWrite};
-use console_ui::subjects::access::actions::write_token::TokenDraft;
+use console_ui::messages::forecast::{Forecast, Version};
+use console_ui::messages::job::{NewSecret, ObjectWrite};
+use console_ui::messages::token_draft::TokenDraft;
+use console_ui::subjects::object::acl_object;
 use serde::Deserialize;
 use shared_client::{Client, Settings};
 use shared_i18n::t;

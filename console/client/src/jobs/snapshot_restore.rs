@@ -7,8 +7,8 @@ use std::path::Path;
 
 use agent_state_file::{Record, StateError, StateReader};
 use console_plan::document::ObjectType;
-use console_ui::actions::cluster::restore_snapshot::{Count, SnapshotPreview, TokenFate};
-use console_ui::job::Outcome;
+use console_ui::messages::forecast::{Count, SnapshotPreview, TokenFate};
+use console_ui::messages::job::Outcome;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use shared_api::query;

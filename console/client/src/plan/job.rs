@@ -3,8 +3,8 @@
 use std::ops::ControlFlow;
 
 use console_plan::journal::Journal;
-use console_ui::job::Outcome;
-use console_ui::subjects::keys::plan::{PlanEvent, Proposal};
+use console_ui::messages::job::Outcome;
+use console_ui::messages::key_plan::{PlanEvent, Proposal};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use shared_client::{Client, Settings};

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use console_ui::connection::{ConnectionError, Identity, Route};
+use console_ui::messages::connection::{ConnectionError, Identity, Route};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use shared_api::address;

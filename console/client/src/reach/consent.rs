@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use console_ui::model::consent::{Answer, Store};
+use console_ui::messages::consent::{Answer, Store};
 use serde::{Deserialize, Serialize};
 use shared_api::address;
 use shared_client::Settings;

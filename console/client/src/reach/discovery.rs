@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use console_platform::clock;
-use console_ui::connection::ConnectionError;
-use console_ui::msg::{DiscoveredServer, ListedServer, Msg, RaftPort};
+use console_ui::messages::connection::ConnectionError;
+use console_ui::messages::{DiscoveredServer, ListedServer, Msg, RaftPort};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all, select_ok};
 use shared_api::address::{self, at_host};

@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use console_ui::connection::{ConnectionError, Identity, Route};
-use console_ui::node_agent::{Attempt, NodeAgent, Purpose, Way, WayError};
+use console_ui::messages::connection::{ConnectionError, Identity, Route};
+use console_ui::messages::node_agent::{Attempt, NodeAgent, Purpose, Way, WayError};
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};

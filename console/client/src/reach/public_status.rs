@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use console_platform::clock;
-use console_ui::msg::Msg;
-use console_ui::subjects::raft::public_status::ServerStatus;
+use console_ui::messages::{Msg, ServerStatus};
 use futures_util::future::join_all;
 use shared_api::address;
 use shared_client::{Client, Settings};

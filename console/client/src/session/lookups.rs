@@ -1,11 +1,11 @@
 //! Reads what only an open overlay or answer shows.
 
 use console_platform::clock;
-use console_ui::kind::ObjectKind;
-use console_ui::kind::detail::Field;
-use console_ui::lookup::Lookup;
-use console_ui::msg::Msg;
-use console_ui::subjects::keys::state::NAMES_MAX;
+use console_ui::cluster::keys::NAMES_MAX;
+use console_ui::messages::Msg;
+use console_ui::messages::field::Field;
+use console_ui::messages::lookup::Lookup;
+use console_ui::model::kind::ObjectKind;
 use shared_client::{Client, Error, Settings};
 use shared_cluster::datacenter::Datacenter;
 use shared_cluster::inquiry::Answer;

@@ -6,10 +6,10 @@ mod requests;
 
 use std::sync::Arc;
 
-use console_ui::connection::AgentId;
-use console_ui::lookup::Lookup;
-use console_ui::msg::{CatalogPurpose, CatalogWatch, Effect, Msg};
-use console_ui::subjects::events::node_log::LogWatch;
+use console_ui::messages::connection::AgentId;
+use console_ui::messages::lookup::Lookup;
+use console_ui::messages::node_log::LogWatch;
+use console_ui::messages::{CatalogPurpose, CatalogWatch, Effect, Msg};
 use requests::RequestTasks;
 use shared_api::address;
 use shared_client::Settings;

@@ -7,7 +7,7 @@ use console_client::base::agent_self::parse_identity;
 use console_client::base::request_error::classify;
 use console_client::base::{catalog_members, json};
 use console_platform::clock;
-use console_ui::connection::ConnectionError;
+use console_ui::messages::connection::ConnectionError;
 use serde_json::Value;
 use shared_api::address;
 use shared_api::agent::AgentMember;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use console_client::base::json;
 use console_client::reach::datacenters;
-use console_ui::model::discovery::Discover;
+use console_ui::messages::effect::Discover;
 use futures_util::future::join_all;
 use serde::Deserialize;
 use serde_json::Value;

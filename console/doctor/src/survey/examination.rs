@@ -6,7 +6,7 @@ use console_client::base::json;
 use console_client::base::request_error::{classify, summary};
 use console_client::follow::past_events;
 use console_platform::clock;
-use console_ui::subjects::members::member::serf_status;
+use console_ui::cluster::member::serf_status;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 use shared_api::agent::AgentMember;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use console_ui::connection::ConnectionError;
+use console_ui::messages::connection::ConnectionError;
 use shared_api::conditions::Severity;
 use shared_cluster::wording::names;
 use shared_diagnosis::Finding;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use console_client::reach::access_path::AccessPath;
 use console_client::reach::discovery::settings_at_host;
 use console_client::reach::route;
-use console_ui::connection::Route;
+use console_ui::messages::connection::Route;
 use futures_util::FutureExt;
 use futures_util::future::select_ok;
 use shared_api::address;

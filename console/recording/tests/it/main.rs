@@ -7,13 +7,14 @@ use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use console_fixture::{self as fixture, AGENT, IDS, Scenario, assert_hides, assert_shows, check, member, t};
+use console_fixture as fixture;
+use console_fixture::{AGENT, IDS, Scenario, assert_hides, assert_shows, check, member, t};
 use console_recording::{Limits, Recorder, Recording, Writer};
-use console_ui::connection::{AgentId, AgentKind, ConnectionState, Listing};
-use console_ui::model::discovery::Discover;
+use console_ui::messages::connection::{AgentId, AgentKind, ConnectionState, Listing};
+use console_ui::messages::effect::Discover;
+use console_ui::messages::polled::{EntryNode, EntryService, InstanceEntry, Polled};
+use console_ui::messages::{DiscoveredServer, Effect, Msg, Screen, Seek, SeekTo, StreamFrame};
 use console_ui::model::{Model, Recording as Kind, Setup};
-use console_ui::msg::{DiscoveredServer, Effect, Msg, Screen, Seek, SeekTo, StreamFrame};
-use console_ui::polled::{EntryNode, EntryService, InstanceEntry, Polled};
 use console_ui::update::sought;
 use shared_client::Settings;
 use shared_events::*;
@@ -288,7 +289,7 @@ fn tokens_values_and_keys_are_never_recorded() {
     feed(&mut recorder, &live.sent);
     // Key presses are never recorded either, nor the text that they type.
     for c in secrets[4].chars() {
-        recorder.add(Msg::Action(console_ui::msg::Action::FilterChar(c)));
+        recorder.add(Msg::Action(console_ui::messages::Action::FilterChar(c)));
     }
     recorder.add(Msg::Paste(secrets[4].into()));
     recorder.flush(t(65_000));

@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 use agent_launcher::{Agent, Production, within};
 use agent_simulator::simulate;
 use console_client::session::headless::{Observer, Target};
+use console_ui::messages::effect::Discover;
 use console_ui::model::Model;
-use console_ui::model::discovery::Discover;
 use rustix::process::Signal;
 use shared_cluster::quorum::Verdict;
 

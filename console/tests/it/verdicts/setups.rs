@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use agent_launcher::{Host, Production};
 use console_client::session::headless::Target;
-use console_ui::model::discovery::Discover;
+use console_ui::messages::effect::Discover;
 use shared_client::Settings;
 
 use super::proxies;

@@ -11,13 +11,13 @@ use shared_i18n::{t, translate};
 
 use super::operations::without_keys;
 use super::{Binding, Group, Scope, TABLE, Valid, key_name};
-use crate::actions::{self, target};
-use crate::kind::ObjectKind;
-use crate::kind::detail::Field;
-use crate::lookup::Lookup;
+use crate::messages::field::Field;
+use crate::messages::lookup::Lookup;
+use crate::messages::{Action, CopyFormat, Screen, TimeStep, Zoom};
 use crate::model::Model;
+use crate::model::kind::ObjectKind;
 use crate::model::screens::{self, SCREENS, ScreenRow};
-use crate::msg::{Action, CopyFormat, Screen, TimeStep, Zoom};
+use crate::subjects::{actions, target};
 
 /// The most completions of an argument that are offered at a time.
 const ARGUMENTS_MAX: usize = 50;

@@ -4,7 +4,6 @@
 
 pub mod commands;
 pub mod key_name;
-mod key_set;
 mod operations;
 mod table;
 pub mod unbound;
@@ -14,18 +13,17 @@ use std::borrow::Cow;
 
 use crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 
-use crate::actions;
-use crate::kind::ObjectKind;
-use crate::model::panes::Layout;
+use crate::messages::{Action, DialogKey, Motion, PaletteKey, Screen};
+use crate::model::kind::ObjectKind;
+use crate::model::kind::key_set::KeySet;
+use crate::model::pane_layout::Layout;
 use crate::model::place::Overlay;
 use crate::model::screens::{self, ScreenRow};
-use crate::model::{Model, Preferences};
-use crate::msg::{Action, DialogKey, Motion, PaletteKey, Screen};
+use crate::model::{Model, Preferences, offer};
+use crate::subjects::actions;
 use crate::subjects::raft::recovery;
-use crate::text_field::Edit;
-use crate::update::reach;
+use crate::text::text_field::Edit;
 
-pub use key_set::KeySet;
 pub use table::{Binding, Group, TABLE, Valid};
 pub use unbound::{reason, unbound};
 
@@ -161,7 +159,7 @@ pub fn action(model: &Model, key: KeyEvent) -> Option<Action> {
         return action.filter(|action| is_visible || matches!(action, Action::Back | Action::Close | Action::Suspend));
     }
     match (model.place.overlay, key.code, modifiers) {
-        (Overlay::None, KeyCode::Char('t' | 'x'), CONTROL) if reach::offer(model).is_some() => {
+        (Overlay::None, KeyCode::Char('t' | 'x'), CONTROL) if offer::offer(model).is_some() => {
             return dialog_key(key.code, modifiers);
         }
         (Overlay::Columns, KeyCode::Char(' '), NONE) => return Some(Action::Open),

@@ -5,9 +5,10 @@ use shared_i18n::t;
 
 use super::commands::{Command, Run, name, takes};
 use super::table::c;
-use super::{Binding, Group, KeySet, Valid};
+use super::{Binding, Group, Valid};
+use crate::messages::{Action, DemoAction};
 use crate::model::Model;
-use crate::msg::{Action, DemoAction};
+use crate::model::kind::key_set::KeySet;
 
 pub(super) const OPERATIONS: &[Binding] = &[
     Binding {

@@ -6,9 +6,9 @@ use crossterm::event::{KeyCode, KeyModifiers};
 use shared_cluster::operation::OperationKind;
 
 use super::operations::OPERATIONS;
-use crate::keymap::KeySet;
+use crate::messages::{Action, CopyFormat, Motion, PlaySpeed, Screen, TimeStep, Zoom};
+use crate::model::kind::key_set::KeySet;
 use crate::model::screens::SCREENS;
-use crate::msg::{Action, CopyFormat, Motion, PlaySpeed, Screen, TimeStep, Zoom};
 
 /// Help section of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,9 +4,9 @@ use crossterm::event::{KeyEvent, KeyEventKind};
 use shared_i18n::{t, translate};
 
 use super::{Binding, TABLE, Valid, key_name, modifiers};
-use crate::keymap::KeySet;
 use crate::model::Model;
-use crate::model::panes::Layout;
+use crate::model::kind::key_set::KeySet;
+use crate::model::pane_layout::Layout;
 use crate::model::screens::{INNER_SCREENS, SCREENS};
 
 /// Why a key does nothing now.

@@ -4,30 +4,12 @@ use shared_api::changes::Change;
 use shared_i18n::t;
 
 use super::commands::{Argument, Command, Run};
+use crate::messages::user_command::UserCommand;
+use crate::messages::{Action, KindId};
 use crate::model::Model;
-use crate::model::panes::Layout;
+use crate::model::pane_layout::Layout;
 use crate::model::place::Overlay;
-use crate::msg::Action;
-use crate::msg::KindId;
 use crate::subjects::changes::kind as changes;
-
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct UserCommand {
-    pub name: String,
-    pub help: String,
-    pub kinds: Vec<KindId>,
-    /// The key that runs the command. On the rows of the command's kinds, it replaces the console's own meaning of that
-    /// key.
-    pub key: Option<String>,
-    /// The script for the shell. Values of the row are never put into its text; they are passed as environment
-    /// variables.
-    pub script: String,
-    pub gets_token: bool,
-    /// Whether the command's author declares that it changes nothing, so that a read-only console runs it.
-    pub is_read_only: bool,
-    /// Whether the command's output stays on screen until a key is pressed. The output of a failure always stays.
-    pub waits: bool,
-}
 
 impl UserCommand {
     fn is_for_focus(&self, model: &Model) -> bool {

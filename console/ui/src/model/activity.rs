@@ -1,8 +1,8 @@
 //! What the operator is doing: the open dialog, its forecast and the last task. The history never copies it.
 
+use super::actions::forecast::Reading;
 use super::dialog::Dialog;
 use super::task::TaskRun;
-use crate::actions::forecast::Reading;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Activity {

@@ -2,13 +2,11 @@
 //!
 //! Any host may join, so a consent covers the members of its moment, and others only if TLS or ssh proves them.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
-
-use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 use super::Model;
-use crate::subjects::members::member::Member;
+use crate::cluster::member::Member;
+use crate::messages::consent::{Answer, Store};
 
 /// The consents for the datacenters of the cluster in use.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -21,28 +19,6 @@ pub struct Consents {
     pub store: Option<Store>,
     /// The datacenter whose answer has changed, and is not saved yet.
     pub unsaved: Option<String>,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Answer {
-    pub trust_members: Option<bool>,
-    /// The IP address of each member that the consent covers, by name. `None` without a consent, and in one of 0.7.0.
-    pub members: Option<BTreeMap<String, String>>,
-    /// The last `ssh://` address that the operator has typed, and that has worked.
-    pub ssh: Option<String>,
-    /// The node IDs of the servers at the time of the answer. It counts only while one of them is a member, since the
-    /// same address, such as a port of `ssh -L`, may lead to another cluster next time.
-    #[serde(default)]
-    pub servers: BTreeSet<String>,
-}
-
-/// The file that remembers the answers, and the cluster's entry in it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Store {
-    pub file: PathBuf,
-    pub context: Option<String>,
-    /// The addresses that the operator has given, without users and passwords.
-    pub addresses: Vec<String>,
 }
 
 impl Model {

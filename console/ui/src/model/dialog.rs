@@ -1,4 +1,4 @@
-//! The open dialog: first the form of an [action](crate::actions), then its progress.
+//! The open dialog: first the form of an [action](crate::model::actions), then its progress.
 
 use std::ops::Range;
 
@@ -7,11 +7,12 @@ use shared_i18n::t;
 use shared_time::WallTime;
 
 use super::Model;
-use crate::actions::own_agent::{ADDRESS, OwnAgent};
-use crate::actions::{AnyAction, Confirmation, DialogAction};
-use crate::job::NewSecret;
-use crate::node_agent::NodeAgent;
-use crate::text_field::{Edit, TextField};
+use super::actions::own_agent::{ADDRESS, OwnAgent};
+use super::actions::{Confirmation, DialogAction};
+use crate::messages::job::NewSecret;
+use crate::messages::node_agent::NodeAgent;
+use crate::subjects::actions::AnyAction;
+use crate::text::text_field::{Edit, TextField};
 
 /// Confirmations within this time after a change of the dialog are ignored, because the user cannot have read it. Such
 /// keys may have been meant for the screen below, or be pasted text for another window.
@@ -22,7 +23,7 @@ pub enum Dialog {
     Asking(Box<Form>),
     /// Shows the operations with these IDs: one for each request.
     Sent(Range<u64>),
-    /// Shows the steps of [`Private::task`](super::private::Private::task).
+    /// Shows the steps of [`Activity::task`](super::activity::Activity::task).
     Running(TaskDialog),
 }
 

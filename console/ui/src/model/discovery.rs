@@ -1,67 +1,22 @@
 //! Servers that the member list names: which of them have no connection, why, and how the found ones are connected.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
 use shared_api::address;
 use shared_events::MemberStatus;
-use shared_time::WallTime;
 
 use super::Model;
-use super::agent::Agent;
-use crate::connection::{AgentId, ConnectionError, ConnectionState, Route};
-use crate::msg::ListedServer;
-use crate::subjects::raft::public_status::{self, PublicStatus};
-
-/// Whether the console connects to the other servers by itself.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Discover {
-    #[default]
-    Off,
-    /// The console connects to the other servers, and only a server that TLS proves gets the token.
-    WithoutToken,
-    /// The operator agreed to send the token to addresses that the member list names.
-    WithToken,
-}
-
-/// How an agent of the member list is connected.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Discovered {
-    /// The agent whose settings are used.
-    pub like: AgentId,
-    /// Whether the agent gets the token, because the operator has agreed to that or TLS has proven it a server.
-    pub with_token: bool,
-    /// Whether the client has been asked to connect to the agent.
-    pub is_requested: bool,
-    /// Whether the client has been asked to disconnect from the agent. If the server returns, it is discovered again.
-    pub has_departed: bool,
-}
-
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Discovery {
-    /// The last attempt to reach each server that is not connected, by node name.
-    pub attempts: BTreeMap<String, Attempt>,
-    /// The servers whose discovery the operator has requested by a key. Their results are shown in the status line.
-    pub asked: BTreeSet<String>,
-    /// Results of the last probe by server ID: since when its Raft port is closed, or `None` if it is open.
-    pub raft_ports: BTreeMap<String, Option<WallTime>>,
-    pub probed_at: Option<WallTime>,
-    pub is_probing: bool,
-    pub public_status: PublicStatus,
-}
+use crate::cluster::agent::Agent;
+use crate::messages::ListedServer;
+use crate::messages::connection::{ConnectionError, ConnectionState, Route};
+use crate::messages::effect::Discover;
+use crate::observe::public_status;
 
 impl Model {
     /// Whether the verdict is current, even if it rests only on what the servers tell without a token.
     pub fn has_live_verdict(&self) -> bool {
         self.cluster.is_live() || public_status::is_only_source(&self.cluster)
     }
-}
-
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Attempt {
-    pub at: WallTime,
-    pub is_running: bool,
-    pub error: Option<ConnectionError>,
 }
 
 /// The servers whose own agent is not connected, sorted by name. Servers that gossip lists as failed are included,

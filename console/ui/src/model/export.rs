@@ -7,10 +7,10 @@ use shared_go::addr::host_optional_port;
 use shared_text::format;
 
 use super::Model;
-use crate::kind::ObjectKind;
-use crate::kind::column::Value;
-use crate::kind::lists::List;
-use crate::text_width;
+use super::kind::ObjectKind;
+use super::kind::column::Value;
+use super::kind::lists::List;
+use crate::text::text_width;
 
 /// Column names, and rows of texts. An empty text is unknown.
 pub(crate) type Sheet = (&'static [&'static str], Vec<Vec<String>>);

@@ -10,9 +10,11 @@ use serde::{Deserialize, Serialize};
 use shared_cluster::raft::Peer;
 use shared_time::WallTime;
 
+use super::kind::ObjectKind;
 use super::{Model, screens};
-use crate::msg::{Msg, Screen, Seek};
-use crate::subjects::events::state::Kind;
+use crate::cluster::event_log::Kind;
+use crate::messages::polled::Polled;
+use crate::messages::{Msg, Screen, Seek, Source};
 
 /// Maximum weight of all messages; see [`Msg::weight`].
 const WEIGHT_MAX: usize = 20_000;
@@ -272,5 +274,14 @@ impl History {
     /// When the last message arrived.
     pub fn ended_at(&self) -> Option<WallTime> {
         self.kept.iter().filter_map(Msg::at).max()
+    }
+}
+
+impl Polled {
+    /// Whether this response is neither kept in the history nor recorded. That includes past events, because they name
+    /// keys, and past changes of health, which are no step of the history.
+    pub fn is_confidential(&self) -> bool {
+        let is_confidential = |source| ObjectKind::all().any(|kind| kind.is_confidential && kind.reads(source));
+        matches!(self, Self::PastEvents(_) | Self::PastHealth(_)) || Source::of(self).is_some_and(is_confidential)
     }
 }

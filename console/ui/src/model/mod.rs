@@ -6,46 +6,45 @@
 //! Each list keeps its filter, order and selection beside its rows in [`Cluster`]. Following a link in the details
 //! pushes the selected object on the trail of [`Place`], so that `esc` finds it again wherever its row has moved.
 
+pub mod actions;
 pub mod activity;
-pub mod agent;
-pub mod cluster;
+pub mod alert_settings;
 pub mod consent;
 pub mod dialog;
 pub mod discovery;
 pub mod export;
-pub mod filter;
 pub mod history;
-pub mod list;
-pub mod mark_colors;
+pub mod kind;
+pub(crate) mod node_agent;
+pub(crate) mod offer;
 pub mod operation;
 pub mod palette;
 pub mod pane_heights;
-pub mod panes;
+pub mod pane_layout;
 pub mod place;
-pub mod private;
 pub mod process;
 pub mod rollout;
+pub(crate) mod scene;
 pub mod screens;
-pub mod search_texts;
-pub mod table_state;
 pub mod task;
 pub mod tour;
 
 use activity::Activity;
-use agent::Agent;
-use cluster::Cluster;
 use operation::Operations;
-use panes::{Layout, RowCounts};
 use place::{Overlay, Place};
 use shared_cluster::quorum::Verdict;
 use shared_time::WallTime;
 
-use crate::alerts::AlertSettings;
-use crate::keymap::user_commands::UserCommand;
-use crate::kind::{ObjectKind, lists};
-use crate::msg::KindId;
-use crate::msg::{Action, DemoFault, Screen, Seek};
-use crate::subjects::overview::focus::{self, Lead};
+use self::alert_settings::AlertSettings;
+use self::kind::{ObjectKind, lists};
+use self::pane_layout::{Layout, RowCounts};
+use crate::cluster::Cluster;
+use crate::cluster::agent::Agent;
+use crate::cluster::attention::Lead;
+use crate::messages::user_command::UserCommand;
+use crate::messages::{Action, DemoFault, KindId, Screen, Seek, effect};
+use crate::table::filter;
+use crate::widget::capabilities::TerminalCapabilities;
 
 /// Start options; constant while the console runs.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -61,7 +60,7 @@ pub struct Setup {
     pub demo: bool,
     /// The model feeds a verb, and no screen is drawn.
     pub is_headless: bool,
-    pub discover: discovery::Discover,
+    pub discover: effect::Discover,
     pub recording: Recording,
     pub preferences: Preferences,
 }
@@ -94,27 +93,6 @@ pub struct Preferences {
     pub restart: rollout::RestartOptions,
     /// The consents at the start. [`Model::consents`] has the current ones.
     pub consents: consent::Consents,
-}
-
-/// Capabilities of the terminal.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct TerminalCapabilities {
-    pub colors: Colors,
-    /// Draw with ASCII characters only.
-    pub ascii: bool,
-    /// The background is light: use the darker variant of each colour.
-    pub light: bool,
-    /// Colours of the configuration file.
-    pub mark_colors: mark_colors::MarkColors,
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Colors {
-    /// No colours, only attributes. `NO_COLOR`, `TERM=dumb` and `--color never` select this.
-    None,
-    Sixteen,
-    #[default]
-    Indexed,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -202,7 +180,7 @@ impl Model {
     }
 
     pub fn layout(&self) -> Layout {
-        panes::layout(self.width, self.height)
+        pane_layout::layout(self.width, self.height)
     }
 
     /// The kind of the focused pane.
@@ -248,10 +226,10 @@ impl Model {
         RowCounts {
             servers: self.cluster.servers.len(),
             impacts: if self.shows_impacts() { self.cluster.impacts.len() } else { 0 },
-            are_servers_folded: focus::are_servers_folded(self),
+            are_servers_folded: pane_layout::are_servers_folded(self),
             are_events_focused: self.focused().id == KindId::RecentEvents,
             concerns: self.cluster.attention.rows.len(),
-            services: self.cluster.services.unhealthy().count().div_ceil(panes::services_across(self)),
+            services: self.cluster.services.unhealthy().count().div_ceil(pane_layout::services_across(self)),
             timeline: self.cluster.raft.timeline.recent_count(self.cluster.now),
             is_raft_calm: self.cluster.attention.lead != Lead::Raft,
             elections: self.cluster.raft.elections.len(),
@@ -266,11 +244,21 @@ impl Model {
 
     /// Height of the screen between header and footer lines.
     pub fn body_height(&self) -> u16 {
-        self.height.saturating_sub(panes::ABOVE + panes::BELOW + u16::from(self.tour_text().is_some()))
+        self.height.saturating_sub(pane_layout::ABOVE + pane_layout::BELOW + u16::from(self.tour_text().is_some()))
     }
 
     /// Whether one pane fills the body, because it is zoomed or the terminal is small.
     pub fn is_single(&self) -> bool {
         self.place.zoomed || self.layout() == Layout::Single
+    }
+}
+
+impl Model {
+    /// The time without contact after which autopilot considers a server unhealthy. Quorate servers raise the
+    /// configured limit to their election timeout of three heartbeats, and further on a slow link.
+    pub fn contact_limit_ms(&self) -> Option<u64> {
+        let configured = self.cluster.raft.autopilot_limits?.contact_ms;
+        let least = if self.cluster.members.has_quorate_servers { self.cluster.raft.election_timeout_ms } else { None };
+        Some(configured.max(self.cluster.raft.widened_lease_ms().or(least).unwrap_or(0)))
     }
 }

@@ -11,9 +11,11 @@ use shared_cluster::service_impact::{ServiceImpact, ServiceLoss};
 use shared_i18n::t;
 use shared_time::WallTime;
 
-use crate::actions::AnyAction;
-use crate::actions::batch::PARTS_MAX;
 use crate::model::Model;
+use crate::subjects::actions::AnyAction;
+
+/// The most targets of one batch. Each part may need a login to its host.
+pub(crate) const PARTS_MAX: usize = 32;
 
 /// The most operations that are kept. The oldest are dropped first.
 const KEPT_MAX: usize = 2 * PARTS_MAX;

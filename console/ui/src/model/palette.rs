@@ -1,6 +1,6 @@
 //! State of the command palette: its text, the selected match and the texts that were run before.
 
-use crate::text_field::{Cursor, Edit};
+use crate::text::text_field::{Cursor, Edit};
 
 /// Maximum length of the text in bytes; further input is ignored.
 const TEXT_MAX: usize = 200;

@@ -6,10 +6,11 @@ use shared_cluster::mark::Mark;
 use shared_cluster::timeline::Span;
 use shared_time::WallTime;
 
+use super::kind::ObjectKind;
+use super::kind::object::{Arrival, Hop};
 use super::palette::Palette;
-use crate::kind::ObjectKind;
-use crate::kind::object::{Arrival, Hop, ObjectRef};
-use crate::msg::Screen;
+use crate::messages::Screen;
+use crate::messages::object::ObjectRef;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Place {
@@ -47,7 +48,7 @@ pub enum Overlay {
     Detail,
     /// The selected object as JSON.
     Json,
-    /// The open dialog, whose state is in [`Private::dialog`](super::private::Private::dialog).
+    /// The open dialog, whose state is in [`Activity::dialog`](super::activity::Activity::dialog).
     Dialog,
     /// Effect of losing each server.
     Impact,

@@ -3,8 +3,8 @@
 //! A lost connection or a failed health check is no such sign: the old process may still run, and stop later.
 
 use super::Model;
-use super::agent::Agent;
-use crate::connection::{AgentId, AgentKind, Route};
+use crate::cluster::agent::Agent;
+use crate::messages::connection::{AgentId, AgentKind, Route};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Process {

@@ -7,10 +7,13 @@ use shared_i18n::t;
 use shared_text::format;
 use shared_time::WallTime;
 
-use super::Model;
-use super::agent::Agent;
 use super::process::{self, Process};
-use crate::subjects::raft::actions::transfer::version_without_transfer;
+use crate::cluster::agent::Agent;
+use crate::messages::connection::AgentKind;
+use crate::model::Model;
+
+/// The first version of Consul with `/v1/operator/raft/transfer-leader`.
+const TRANSFER_SINCE: (u32, u32) = (1, 15);
 
 /// How long another server must seem down before it stops the restart. Until then it may only be late with a report.
 const BYSTANDER_DOWN_US: u64 = 3_000_000;
@@ -342,6 +345,14 @@ impl Rollout {
 
 fn is_healthy(row: &ServerRow) -> bool {
     row.up == Some(true) && row.progress.healthy != Some(false)
+}
+
+/// The version of the agent in use, if it is one of HashiCorp's that has no endpoint for a leadership transfer.
+pub fn version_without_transfer(model: &Model) -> Option<&str> {
+    model.cluster.agent().filter(|agent| agent.kind == Some(AgentKind::HashiCorp))?;
+    let version = &model.cluster.identity()?.version;
+    let mut numbers = version.split('.').map(|part| part.parse::<u32>().ok());
+    ((numbers.next()??, numbers.next()??) < TRANSFER_SINCE).then_some(version)
 }
 
 #[cfg(test)]

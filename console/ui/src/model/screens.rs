@@ -2,10 +2,10 @@
 
 use std::sync::LazyLock;
 
-use crate::keymap::KeySet;
-use crate::kind::ObjectKind;
-use crate::msg::Screen;
-use crate::subjects::events::state::Kind;
+use super::kind::ObjectKind;
+use super::kind::key_set::KeySet;
+use crate::cluster::event_log::Kind;
+use crate::messages::Screen;
 
 /// One screen.
 #[derive(Clone, Copy, Debug)]

@@ -6,7 +6,7 @@ use shared_time::WallTime;
 
 use super::operation::Step;
 use super::rollout::Rollout;
-use crate::job::Job;
+use crate::messages::job::Job;
 
 /// The most steps that are kept of a task. It is far above those of the longest task, a deregistration with one step
 /// for each instance.

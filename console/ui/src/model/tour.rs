@@ -10,7 +10,7 @@ use shared_i18n::t;
 use shared_time::WallTime;
 
 use super::Model;
-use crate::msg::{DemoFault, FaultKind, Screen};
+use crate::messages::{DemoFault, FaultKind, Screen};
 
 /// The node of the demo that has the only healthy instance of [`DRAINED_SERVICE`].
 pub const DRAINED_NODE: &str = "web-1";

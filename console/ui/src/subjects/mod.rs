@@ -1,13 +1,16 @@
 //! One folder for each subject, and the table of all kinds of objects.
 //!
-//! In a folder, `kind` has the definitions, `state` the data, `update` their changes and `view` the drawing.
+//! In a folder, `kind` has the definitions, `actions` the changes and `view` the drawing. The data are in `cluster`.
 
 pub mod access;
+pub mod actions;
 pub mod answer;
+pub mod batch;
 pub mod catalog;
 pub mod changes;
 pub mod checks;
 pub mod compare;
+pub mod datacenter;
 pub mod doctor;
 pub mod elections;
 pub mod events;
@@ -16,11 +19,13 @@ pub mod keys;
 pub mod members;
 pub mod metrics;
 pub mod network;
+pub mod object;
 pub mod overview;
 pub mod raft;
 pub mod services;
+pub(crate) mod target;
 
-use crate::kind::ObjectKind;
+use crate::model::kind::ObjectKind;
 
 /// All kinds of objects. Those of one screen are in tab order.
 pub(crate) static KINDS: &[&ObjectKind] = &[

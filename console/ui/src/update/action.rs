@@ -4,23 +4,24 @@ use shared_cluster::mark::Mark;
 use shared_i18n::t;
 use shared_values::secret::Hidden;
 
-use super::{clipboard, detail, dialog, discovery, navigation, palette, reach, selection, user_command};
-use crate::connection::AgentId;
-use crate::kind::ObjectKind;
-use crate::kind::lists::List;
-use crate::model::Model;
+use super::{clipboard, compare, dialog, discovery, key_history, palette, reach, user_command};
+use crate::messages::connection::AgentId;
+use crate::messages::{Action, CopyFormat, DialogKey, Effect, Motion, Screen, Zoom};
 use crate::model::export::{self, Format};
-use crate::model::list::scrolled;
-use crate::model::panes::Layout;
+use crate::model::kind::ObjectKind;
+use crate::model::kind::lists::List;
+use crate::model::pane_layout::Layout;
 use crate::model::place::{Overlay, StatusMessage};
-use crate::msg::{Action, CopyFormat, DialogKey, Effect, Motion, Screen, Zoom};
+use crate::model::{Model, offer};
+use crate::panes::{links, navigation, selection};
 use crate::subjects::answer::kind::ANSWER;
 use crate::subjects::events::kind::shown_log_mut;
-use crate::subjects::events::node_log;
-use crate::subjects::keys::{restore, secret};
+use crate::subjects::events::{self, node_log};
+use crate::subjects::keys::secret;
+use crate::subjects::overview;
 use crate::subjects::raft::recovery;
-use crate::subjects::{compare, events, overview};
-use crate::text_field::Edit;
+use crate::table::list::scrolled;
+use crate::text::text_field::Edit;
 
 pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
     model.dirty = true;
@@ -32,7 +33,7 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
         model.cluster.attention.gathered_in = None;
     }
     if model.place.overlay == Overlay::Detail
-        && let Some(effects) = detail::key(model, action)
+        && let Some(effects) = links::key(model, action)
     {
         return effects;
     }
@@ -41,7 +42,7 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
         Action::Show(screen) => navigation::show_screen(model, screen),
         Action::ShowCompare => {
             navigation::show_screen(model, Screen::Network);
-            compare::update::show(model);
+            compare::show(model);
         }
         Action::NextPane => move_focus(model, 1),
         Action::PreviousPane => move_focus(model, -1),
@@ -71,9 +72,9 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
         Action::ZoomPane => model.place.zoomed = !model.place.zoomed,
         Action::NextValueFormat => model.cluster.private.keys.format = model.cluster.private.keys.format.next(),
         Action::Reveal => secret::toggle(model),
-        Action::FolderHistory => restore::update::open_folder_history(model),
-        Action::Versions => restore::update::open_selected_history(model),
-        Action::NextList => return restore::update::next_list(model),
+        Action::FolderHistory => key_history::open_folder_history(model),
+        Action::Versions => key_history::open_selected_history(model),
+        Action::NextList => return key_history::next_list(model),
         Action::PollNow if model.place.screen == Screen::Doctor => model.cluster.doctor.is_wanted = true,
         Action::PollNow if model.focused() == &ANSWER => model.cluster.private.inquiry.ask_again(),
         Action::PollNow => {
@@ -82,7 +83,7 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
         }
         Action::OtherAgent => return next_agent(model),
         Action::Datacenter => palette::open(model, "datacenter "),
-        Action::Compare => return compare::update::choose(model),
+        Action::Compare => return compare::choose(model),
         Action::Discover { with_token: true } if reach::is_log_withheld(model) => return reach::reconsider(model),
         Action::Discover { with_token } => return discovery::begin(model, with_token),
         Action::Token => {
@@ -233,7 +234,7 @@ pub(super) fn back(model: &mut Model) -> bool {
         return navigation::back(model);
     } else if model.place.overlay != Overlay::None {
         show(model, Overlay::None);
-    } else if !model.cluster.compare.attempts.is_empty() && reach::offer(model).is_some() {
+    } else if !model.cluster.compare.attempts.is_empty() && offer::offer(model).is_some() {
         model.cluster.compare.attempts.clear();
     } else if let Some(filter) = model.filter_mut().filter(|filter| filter.open || !filter.text.is_empty()) {
         filter.open = false;

@@ -1,10 +1,10 @@
 //! Text for the clipboard: `y` copies the selected row, `Y` an equivalent shell command, or a report about an
 //! election.
 
-use crate::kind::json;
+use crate::messages::CopyFormat;
 use crate::model::Model;
+use crate::model::kind::json;
 use crate::model::place::Overlay;
-use crate::msg::CopyFormat;
 use crate::subjects::elections::kind::ELECTIONS;
 use crate::subjects::elections::post_mortem;
 

@@ -10,19 +10,18 @@ use shared_cluster::wording::short_name::shared_domain;
 use shared_events::MemberStatus;
 use shared_i18n::t;
 
-use super::{dialog, discovery, lookup, navigation, operation, selection, task, tour};
-use crate::kind::ObjectKind;
+use super::{compare, dialog, discovery, key_history, lookup, operation, task, tour, watch};
+use crate::messages::{Effect, Screen};
 use crate::model::Model;
-use crate::model::list::SelectionMode;
-use crate::model::panes::Layout;
+use crate::model::kind::ObjectKind;
+use crate::model::pane_layout::Layout;
 use crate::model::place::Overlay;
-use crate::msg::{Effect, Screen};
-use crate::subjects::events::log_entries;
-use crate::subjects::keys::{restore, secret};
+use crate::observe::{log_entries, public_status};
+use crate::panes::{navigation, selection};
+use crate::subjects::doctor;
+use crate::subjects::keys::secret;
 use crate::subjects::overview::{attention, focus};
-use crate::subjects::raft::public_status;
-use crate::subjects::services::catalog;
-use crate::subjects::{compare, doctor};
+use crate::table::list::SelectionMode;
 
 /// Rebuilds derived state. Returns the effects for data that is needed now.
 pub fn refresh_derived(model: &mut Model) -> Vec<Effect> {
@@ -40,7 +39,7 @@ pub fn refresh_derived(model: &mut Model) -> Vec<Effect> {
     if model.cluster.raft.unobserved_since.is_none() && !model.cluster.raft.reports.is_empty() {
         timeline(model);
     }
-    catalog::expire_registrations(model);
+    watch::expire_registrations(model);
     if model.place.screen == Screen::Overview {
         model.cluster.services.count_instances(&model.cluster.checks);
     }
@@ -73,12 +72,12 @@ pub fn refresh_derived(model: &mut Model) -> Vec<Effect> {
         effects.extend(task::watch_processes(model));
         effects.extend(doctor::update::examine(model));
         effects.extend(lookup::effects(model));
-        effects.extend(restore::update::effects(model));
+        effects.extend(key_history::effects(model));
         if let Some(past) = &mut model.past {
             past.cluster.private.lookup.clone_from(&model.cluster.private.lookup);
         }
-        effects.extend(compare::update::watch(model));
-        effects.extend(catalog::watch(model));
+        effects.extend(compare::watch(model));
+        effects.extend(watch::watch(model));
         if model.cluster.is_refused() && !std::mem::replace(&mut model.cluster.was_token_asked, true) {
             effects.push(Effect::AskToken);
         }

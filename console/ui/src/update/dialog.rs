@@ -6,21 +6,24 @@ use shared_events::Level;
 use shared_i18n::t;
 use shared_time::WallTime;
 
-use super::{forecast, operation, reach, selection, sequence, success, task};
-use crate::actions::document::Document;
-use crate::actions::own_agent::OwnAgent;
-use crate::actions::{self, AnyAction, Opening, Plan};
-use crate::change_request::ProbedPort;
-use crate::job::NewSecret;
+use super::{editor, forecast, key_plan, operation, reach, sequence, success, task};
+use crate::cluster::event_log::{Kind, NewEntry};
+use crate::messages::change_request::ProbedPort;
+use crate::messages::job::NewSecret;
+use crate::messages::{DemoAction, DemoFault, DialogKey, Effect};
 use crate::model::Model;
+use crate::model::actions::document::Document;
+use crate::model::actions::own_agent::OwnAgent;
+use crate::model::actions::{Opening, Plan};
 use crate::model::dialog::{Dialog, Disclosure, Field, Form, InsertResult, TaskDialog};
 use crate::model::operation::Operation;
 use crate::model::place::{Overlay, StatusMessage};
 use crate::model::task::{TaskRun, TaskState};
-use crate::msg::{DemoAction, DemoFault, DialogKey, Effect};
-use crate::subjects::events::state::{Kind, NewEntry};
-use crate::subjects::keys::{editor, plan, secret};
-use crate::text_field::Edit;
+use crate::panes::selection;
+use crate::panes::status::reject;
+use crate::subjects::actions::{self, AnyAction};
+use crate::subjects::keys::secret;
+use crate::text::text_field::Edit;
 
 /// Opens the dialog of an action for the selected row, or reports why that is impossible.
 pub(super) fn open(model: &mut Model, kind: OperationKind) -> Vec<Effect> {
@@ -71,11 +74,6 @@ pub(super) fn set(model: &mut Model, dialog: Option<Dialog>) {
     model.activity.dialog = dialog;
 }
 
-pub(crate) fn reject(model: &mut Model, text: String) -> Vec<Effect> {
-    model.place.status_message = Some(StatusMessage { at: model.cluster.now, mark: Mark::Warning, text });
-    Vec::new()
-}
-
 /// Handles a key in the open dialog, or the answer to the offer of a screen.
 pub(super) fn key(model: &mut Model, key: DialogKey) -> Vec<Effect> {
     match &model.activity.dialog {
@@ -95,8 +93,8 @@ fn task_key(model: &mut Model, key: DialogKey) -> Vec<Effect> {
     let Some(Dialog::Running(dialog)) = &mut model.activity.dialog else { return Vec::new() };
     match (key, model.activity.task.as_ref().map(|run| &run.state)) {
         (DialogKey::Char('y'), Some(TaskState::Asking { .. } | TaskState::Planned)) => return task::proceed(model),
-        (DialogKey::Char('y'), Some(TaskState::Applying)) => return plan::update::confirm_exit(model),
-        (DialogKey::Char('q'), Some(TaskState::Applying)) => plan::update::ask_before(model, Effect::Quit),
+        (DialogKey::Char('y'), Some(TaskState::Applying)) => return key_plan::confirm_exit(model),
+        (DialogKey::Char('q'), Some(TaskState::Applying)) => key_plan::ask_before(model, Effect::Quit),
         (DialogKey::Char('s'), _) => return task::stop(model),
         (DialogKey::Char('u'), _) if let Some((_, disclosure)) = &mut dialog.secret => *disclosure = Disclosure::Shown,
         (DialogKey::Char('c'), _) if let Some((secret, disclosure)) = &mut dialog.secret => {
@@ -351,7 +349,7 @@ fn send(model: &mut Model) -> Vec<Effect> {
             effects
         }
         Plan::Run(job) | Plan::RunAndOffer(job, _) => task::run(model, job),
-        Plan::Apply(application) => plan::update::begin(model, application),
+        Plan::Apply(application) => key_plan::begin(model, application),
         Plan::Restart(rollout) => task::restart(model, rollout),
         Plan::Migrate => task::migrate(model),
         Plan::Editor(draft) => {

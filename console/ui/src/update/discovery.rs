@@ -7,14 +7,14 @@ use shared_cluster::raft::{Leader, Peer};
 use shared_i18n::t;
 use shared_time::WallTime;
 
-use crate::connection::{AgentId, ConnectionError};
-use crate::model::Model;
-use crate::model::agent::Agent;
-use crate::model::discovery::{self, Attempt, Discover, Discovered};
+use crate::cluster::agent::Agent;
+use crate::cluster::discovery::{Attempt, Discovered};
+use crate::messages::connection::{AgentId, ConnectionError};
+use crate::messages::effect::Discover;
+use crate::messages::{DiscoveredServer, Effect, ListedServer, RaftPort};
 use crate::model::place::StatusMessage;
-use crate::msg::{DiscoveredServer, Effect, ListedServer, RaftPort};
-use crate::subjects::events::log_entries;
-use crate::subjects::raft::public_status;
+use crate::model::{Model, discovery};
+use crate::observe::{log_entries, public_status};
 
 /// Pauses between two attempts to reach a server, with and without a leader. The first is long because many servers
 /// serve HTTP on loopback only.

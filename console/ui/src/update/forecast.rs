@@ -3,11 +3,12 @@
 use shared_cluster::operation::OperationKind;
 
 use super::{sequence, task};
-use crate::actions::forecast::{Change, Forecast, Reading};
-use crate::actions::target;
+use crate::messages::Effect;
+use crate::messages::forecast::{Change, Forecast};
 use crate::model::Model;
+use crate::model::actions::forecast::Reading;
 use crate::model::place::Overlay;
-use crate::msg::Effect;
+use crate::subjects::target;
 
 fn wanted(model: &Model) -> Option<Change> {
     if model.place.overlay == Overlay::Impact && model.past.is_none() {

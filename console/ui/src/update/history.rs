@@ -12,14 +12,14 @@ use shared_events::Level;
 use shared_i18n::t;
 use shared_time::WallTime;
 
-use crate::kind::ObjectKind;
+use crate::cluster::event_log::Kind;
+use crate::messages::polled::{InstanceEntry, Polled};
+use crate::messages::{Effect, Msg, PlaySpeed, Seek, SeekTo, TimeStep};
 use crate::model::history::{History, LoadedSegment, Playhead, Retention, Step, StepFilter};
+use crate::model::kind::ObjectKind;
 use crate::model::place::{Overlay, Place, StatusMessage};
 use crate::model::{Model, Recording};
-use crate::msg::{Effect, Msg, PlaySpeed, Seek, SeekTo, TimeStep};
-use crate::polled::{InstanceEntry, Polled};
-use crate::subjects::events::state::Kind;
-use crate::subjects::services::catalog;
+use crate::observe::catalog;
 
 const SPEED_MAX: u32 = 1_000;
 /// The most time that one tick advances the playback, so that after a suspension it goes on where it was.

@@ -4,12 +4,12 @@ use shared_cluster::inquiry::Answer;
 use shared_time::WallTime;
 
 use crate::keymap::commands;
-use crate::kind::detail::Field;
-use crate::kind::json;
-use crate::lookup::Lookup;
+use crate::messages::Effect;
+use crate::messages::field::Field;
+use crate::messages::lookup::Lookup;
 use crate::model::Model;
+use crate::model::kind::json;
 use crate::model::place::Overlay;
-use crate::msg::Effect;
 use crate::subjects::answer::kind::ANSWER;
 
 /// The names of all keys can be many, so the palette asks for them only from this length of its text on.

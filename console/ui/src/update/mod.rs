@@ -1,59 +1,56 @@
 //! Update: applies messages to the model and returns the effects that the runtime must perform.
 //!
-//! `event` handles the stream of Quorate agents, `polled` the responses of Consul's API and `monitor_log` the log lines
-//! of HashiCorp's agents. All three fill the same model, and `leadership` decides from them who leads. `action` handles
-//! keys; `derived` rebuilds derived state before a frame is drawn.
+//! `action` handles keys, and `observe` what the agents report; `derived` rebuilds derived state before a frame is drawn.
 
 mod action;
+pub mod alerts;
 mod clipboard;
-mod connection;
+pub(crate) mod compare;
 mod derived;
-mod detail;
 pub(crate) mod dialog;
 pub(crate) mod discovery;
-mod event;
+mod editor;
 mod forecast;
 mod history;
+pub mod key_history;
+pub(crate) mod key_plan;
 mod lookup;
-pub mod navigation;
 mod operation;
 pub(crate) mod palette;
 mod paste;
 pub mod permissions;
-mod polled;
 pub(crate) mod reach;
-pub(crate) mod selection;
 mod sequence;
 mod success;
 pub mod task;
 mod tour;
 pub mod user_command;
+pub mod visit;
+mod watch;
 
-pub use crate::subjects::keys::restore::update::open_backup;
-pub use derived::refresh_derived;
-pub use history::sought;
 use shared_cluster::mark::Mark;
 use shared_cluster::server;
 use shared_i18n::t;
 use shared_time::WallTime;
 
-use crate::connection::AgentId;
+use crate::messages::connection::AgentId;
+use crate::messages::polled::Polled;
+use crate::messages::{Action, Effect, Msg, PaletteKey, Screen, TimeStep};
 use crate::model::place::StatusMessage;
 use crate::model::{Model, Recording};
-use crate::msg::Screen;
-use crate::msg::{Action, Effect, Msg, PaletteKey, TimeStep};
-use crate::polled::Polled;
+use crate::observe::{connection, election_cause, event, leadership, log_entries, past_events, polled, public_status};
 use crate::subjects::doctor;
-use crate::subjects::elections::election_cause;
-use crate::subjects::events::{log_entries, past_events};
-use crate::subjects::keys::{editor, plan, restore};
-use crate::subjects::raft::{leadership, public_status, recovery};
+use crate::subjects::raft::recovery;
+
+pub use derived::refresh_derived;
+pub use history::sought;
+pub use key_history::open_backup;
 
 /// Applies a message to the model, and returns the effects to perform. This is the only way to change the model, and it
 /// never fails.
 pub fn update(model: &mut Model, msg: Msg) -> Vec<Effect> {
     let mut effects = dispatch(model, msg);
-    plan::update::guard_exit(model, &mut effects);
+    key_plan::guard_exit(model, &mut effects);
     effects
 }
 
@@ -192,14 +189,14 @@ fn apply(model: &mut Model, msg: Msg) {
         Msg::PublicStatus { at, statuses } => public_status::answered(&mut model.cluster, at, &statuses),
         Msg::RaftPorts { at, open, closed } => discovery::probed(model, at, open, closed),
         Msg::Examined { at, diagnosis } => doctor::update::examined(model, at, diagnosis),
-        Msg::Plan { at, event } => plan::update::event(model, at, event),
+        Msg::Plan { at, event } => key_plan::event(model, at, event),
         Msg::Migration { at, event } => task::migration_event(model, at, event),
         Msg::TokenCreated(secret) => dialog::token_created(model, secret),
         Msg::Forecast { change, forecast } => forecast::received(model, &change, *forecast),
         Msg::JobDone { at, outcome } => task::job_done(model, at, outcome),
         Msg::LookedUp { lookup, details } => lookup::found(model, &lookup, details),
         Msg::Inquired { at, lookup, answer } => lookup::inquired(model, at, &lookup, answer),
-        Msg::Replied { at, query, reply } => restore::update::replied(model, at, &query, reply),
+        Msg::Replied { at, query, reply } => key_history::replied(model, at, &query, reply),
         Msg::NodeLog { at, node, report } => model.cluster.private.node_log.apply(&node, at, report),
         Msg::Saved { at, result } => recovery::update::saved(model, at, result),
         Msg::Edited { at, result } => editor::edited(model, at, result),

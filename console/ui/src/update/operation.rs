@@ -11,13 +11,14 @@ use shared_i18n::t;
 use shared_text::format;
 use shared_time::WallTime;
 
-use crate::actions::own_agent::agent_address;
-use crate::actions::{AnyAction, Delivery};
-use crate::change_request::Response;
+use crate::cluster::event_log::{Kind, NewEntry};
+use crate::messages::Effect;
+use crate::messages::change_request::Response;
 use crate::model::Model;
+use crate::model::actions::Delivery;
+use crate::model::actions::own_agent::agent_address;
 use crate::model::operation::Operation;
-use crate::msg::Effect;
-use crate::subjects::events::state::{Kind, NewEntry};
+use crate::subjects::actions::AnyAction;
 use crate::subjects::keys;
 
 /// Starts tracking a request, and returns the effect that sends it.

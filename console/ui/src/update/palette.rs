@@ -5,21 +5,22 @@ use shared_cluster::operation::{OperationKind, Task};
 use shared_events::Pool;
 use shared_i18n::t;
 
-use super::{dialog, navigation, update};
-use crate::actions::cluster::restore_snapshot::RestoreSnapshot;
-use crate::actions::target;
+use super::{dialog, update};
 use crate::keymap::commands::{self, Command, Run, STATUSES};
 use crate::keymap::{self, TABLE, Valid};
-use crate::kind::ObjectKind;
+use crate::messages::{Action, DialogKey, Effect, Msg, PaletteKey, Screen};
 use crate::model::Model;
+use crate::model::kind::ObjectKind;
 use crate::model::place::Overlay;
-use crate::msg::{Action, DialogKey, Effect, Msg, PaletteKey, Screen};
+use crate::panes::{navigation, status};
 use crate::subjects::answer::kind::question_ref;
+use crate::subjects::datacenter::restore_snapshot::RestoreSnapshot;
 use crate::subjects::keys::kind::key_ref;
 use crate::subjects::members::kind::MEMBERS;
 use crate::subjects::raft::kind::REPLICATION;
 use crate::subjects::services::kind::SERVICES;
-use crate::text_field::Edit;
+use crate::subjects::target;
+use crate::text::text_field::Edit;
 
 pub(super) fn open(model: &mut Model, text: &str) {
     model.place.palette.open();
@@ -64,7 +65,7 @@ pub(super) fn run(model: &mut Model) -> Vec<Effect> {
     shown.dirty = true;
     let Some(command) = selected(shown) else {
         let text = why_not(shown, shown.place.palette.text.trim());
-        return dialog::reject(shown, text);
+        return status::reject(shown, text);
     };
     let works_here = match command.run {
         Run::Action(action) => is_valid_here(shown, action),

@@ -7,10 +7,11 @@ use shared_i18n::t;
 use shared_text::format;
 
 use super::dialog;
+use crate::messages::{Action, DialogKey, Effect, Msg};
 use crate::model::Model;
-use crate::model::panes::Layout;
+use crate::model::pane_layout::Layout;
 use crate::model::place::Overlay;
-use crate::msg::{Action, DialogKey, Effect, Msg};
+use crate::panes::status;
 
 pub(super) fn paste(model: &mut Model, text: &str) -> Vec<Effect> {
     model.dirty = true;
@@ -28,7 +29,7 @@ pub(super) fn paste(model: &mut Model, text: &str) -> Vec<Effect> {
         return if model.place.palette.insert(&text) {
             Vec::new()
         } else {
-            dialog::reject(model, dialog::too_long(&text))
+            status::reject(model, dialog::too_long(&text))
         };
     }
     let is_covered = model.place.overlay != Overlay::None;
@@ -37,8 +38,8 @@ pub(super) fn paste(model: &mut Model, text: &str) -> Vec<Effect> {
             model.place.pinned_node = None;
             Vec::new()
         }
-        Some(false) => dialog::reject(model, dialog::too_long(&text)),
-        None => dialog::reject(model, t!("paste ignored: no text field is open").to_owned()),
+        Some(false) => status::reject(model, dialog::too_long(&text)),
+        None => status::reject(model, t!("paste ignored: no text field is open").to_owned()),
     }
 }
 
@@ -49,7 +50,7 @@ pub(super) fn burst(model: &mut Model, action: Action) -> Vec<Effect> {
         Action::Dialog(DialogKey::Char(c)) => dialog::insert_char(model.shown_mut(), c),
         action if action.is_refused_in_burst() => {
             let text = t!("key ignored, because it arrived together with others like pasted text: press it alone");
-            dialog::reject(model.shown_mut(), text.to_owned())
+            status::reject(model.shown_mut(), text.to_owned())
         }
         action => super::update(model, Msg::Action(action)),
     }

@@ -1,8 +1,8 @@
 //! Keeps the header's `rw` or `ro` in step with the permissions of the token.
 
-use crate::connection::AgentId;
+use crate::messages::Effect;
+use crate::messages::connection::AgentId;
 use crate::model::Model;
-use crate::msg::Effect;
 
 /// How often the token's permissions are asked for again, since its policies can change.
 const PERIOD_US: u64 = 60_000_000;

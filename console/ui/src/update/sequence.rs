@@ -8,13 +8,14 @@ use shared_events::Level;
 use shared_i18n::t;
 
 use super::operation;
-use crate::actions::forecast::{Change, Forecast};
-use crate::actions::progress::FOLLOW_US;
-use crate::actions::{AnyAction, Confirmation, Plan};
+use crate::cluster::event_log::{Kind, NewEntry};
+use crate::messages::Effect;
+use crate::messages::forecast::{Change, Forecast};
 use crate::model::Model;
+use crate::model::actions::progress::FOLLOW_US;
+use crate::model::actions::{Confirmation, Plan};
 use crate::model::operation::{Consent, Operation};
-use crate::msg::Effect;
-use crate::subjects::events::state::{Kind, NewEntry};
+use crate::subjects::actions::AnyAction;
 
 /// Queues the operations of a batch, and sends the first one.
 pub(super) fn begin(

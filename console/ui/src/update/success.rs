@@ -12,7 +12,7 @@ use crate::model::dialog::Dialog;
 use crate::model::operation::Operation;
 use crate::model::place::StatusMessage;
 use crate::model::task::{TaskRun, TaskState};
-use crate::text_width;
+use crate::text::text_width;
 
 /// The columns of the status line that hold no text: its margins and its mark.
 const STATUS_INDENT: usize = 4;

@@ -7,15 +7,15 @@ use shared_i18n::t;
 use shared_time::WallTime;
 
 use super::discovery;
-use crate::actions;
-use crate::actions::cluster::rotate_key;
-use crate::connection::{AgentId, Route};
-use crate::job::{Job, MigrationEvent, Outcome};
+use crate::cluster::event_log::{Kind, NewEntry};
+use crate::messages::Effect;
+use crate::messages::connection::{AgentId, Route};
+use crate::messages::job::{Job, MigrationEvent, Outcome};
 use crate::model::rollout::{Move, QuorumCheck, RestartOptions, Rollout};
 use crate::model::task::TaskState;
 use crate::model::{Model, process};
-use crate::msg::Effect;
-use crate::subjects::events::state::{Kind, NewEntry};
+use crate::subjects::actions;
+use crate::subjects::datacenter::rotate_key;
 
 /// Starts a rolling restart. It has no first job, because [`advance`] checks the cluster first.
 pub(super) fn restart(model: &mut Model, rollout: Rollout) -> Vec<Effect> {

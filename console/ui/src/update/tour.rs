@@ -1,9 +1,10 @@
 //! Selects the node that the guided demo names.
 
-use super::{derived, selection};
+use super::derived;
 use crate::model::Model;
-use crate::model::list::SelectionMode;
 use crate::model::place::Overlay;
+use crate::panes::selection;
+use crate::table::list::SelectionMode;
 
 /// Selects the node once for each step, so that the operator can still move to another one. Waits while the operator
 /// reads an overlay, filters the list or looks at something else than nodes.

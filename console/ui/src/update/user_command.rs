@@ -12,15 +12,15 @@ use shared_events::Pool;
 use shared_i18n::t;
 use shared_text::format;
 
-use super::{dialog, task};
-use crate::connection::AgentId;
-use crate::keymap::user_commands::UserCommand;
-use crate::kind::column::Value;
+use super::task;
+use crate::messages::Effect;
+use crate::messages::user_command::{Invocation, UserCommand};
 use crate::model::Model;
+use crate::model::kind::column::Value;
 use crate::model::place::StatusMessage;
-use crate::msg::Effect;
+use crate::observe::log_entries;
+use crate::panes::status;
 use crate::subjects::changes;
-use crate::subjects::events::log_entries;
 
 /// The beginning of each variable's name.
 pub const PREFIX: &str = "QUORATE_";
@@ -30,36 +30,27 @@ const VALUE_BYTES_MAX: usize = 4_096;
 /// parses that line.
 const SPECIAL_IN_CMD: [char; 10] = ['&', '|', '<', '>', '^', '"', '%', '!', '(', ')'];
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Invocation {
-    pub command: UserCommand,
-    /// The values of the row, by their variable names without [`PREFIX`].
-    pub variables: BTreeMap<String, String>,
-    /// The command gets the address of this agent, and on request its token.
-    pub agent: AgentId,
-}
-
 pub(super) fn start(model: &mut Model, at: usize) -> Vec<Effect> {
     let Some(command) = model.setup.preferences.commands.get(at).cloned() else { return Vec::new() };
     let name = &command.name;
     if let Some(refusal) = command.refusal(model) {
-        return dialog::reject(model, format!("{name} {refusal}"));
+        return status::reject(model, format!("{name} {refusal}"));
     }
     let agent = task::agent_with_token(model);
     let address = model.cluster.agents.get(usize::from(agent.0)).map_or("", |agent| &agent.address);
     let is_known_to_consul = !address::is_ssh(address) && address::gateway(address) == address;
     if command.gets_token && !is_known_to_consul {
         let text = t!("{name} was not run: Consul's tools would misread the address {address}", name, address);
-        return dialog::reject(model, text);
+        return status::reject(model, text);
     }
     let Some(mut variables) = variables(model, &command) else {
-        return dialog::reject(model, t!("{name} needs a selected row", name));
+        return status::reject(model, t!("{name} needs a selected row", name));
     };
     for variable in named_in(&command.script) {
         let fault = variables.get(variable).map_or(Some(t!("has no value on this row")), |value| fault(value));
         if let Some(fault) = fault {
             let variable = format!("{PREFIX}{variable}");
-            return dialog::reject(model, t!("{name} was not run: {variable} {fault}", name, variable, fault));
+            return status::reject(model, t!("{name} was not run: {variable} {fault}", name, variable, fault));
         }
     }
     variables.retain(|_, value| fault(value).is_none());

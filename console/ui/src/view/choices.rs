@@ -4,11 +4,11 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use shared_i18n::t;
 
-use super::Scene;
-use super::popup::Popup;
 use crate::model::export::{Format, file_name};
-use crate::text_width;
-use crate::theme::Part;
+use crate::model::scene::Scene;
+use crate::panes::popup::Popup;
+use crate::text::text_width;
+use crate::widget::theme::Part;
 use crate::widget::{Piece, piece};
 
 const WIDTH: u16 = 52;

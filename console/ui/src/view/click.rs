@@ -1,17 +1,15 @@
 //! Finds what a mouse click means. Draws the model once more into a buffer that nobody sees, where tabs and rows
 //! register their places.
 
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::{Position, Rect};
 
+use crate::messages::Action;
 use crate::model::Model;
 use crate::model::place::Overlay;
-use crate::msg::Action;
-
-/// Places on screen and what a click on them does. Later places cover earlier ones.
-pub(super) type Places = RefCell<Vec<(Rect, Action)>>;
+use crate::model::scene::Places;
 
 /// The action of a click at a column and row of the terminal.
 pub fn action(model: &Model, (column, row): (u16, u16)) -> Option<Action> {

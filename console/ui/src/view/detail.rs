@@ -7,12 +7,13 @@ use shared_cluster::wording;
 use shared_i18n::t;
 use shared_text::format;
 
-use super::popup::{Popup, WIDTH_MAX};
-use super::{Scene, trail};
-use crate::kind::detail_page::{DetailLine, DetailPage, LABEL_WIDTH};
-use crate::kind::json;
-use crate::text_width;
-use crate::theme::Part;
+use super::trail;
+use crate::model::kind::json;
+use crate::model::scene::Scene;
+use crate::panes::detail_page::{DetailLine, DetailPage, LABEL_WIDTH};
+use crate::panes::popup::{Popup, WIDTH_MAX};
+use crate::text::text_width;
+use crate::widget::theme::Part;
 use crate::widget::{Piece, piece};
 
 pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {

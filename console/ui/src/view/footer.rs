@@ -9,21 +9,23 @@ use shared_i18n::{t, translate};
 use shared_text::format;
 use shared_time::WallTime;
 
-use super::{Scene, filter_line};
-use crate::connection::AgentKind;
+use crate::cluster::keys::application::Application;
+use crate::cluster::member::Member;
 use crate::keymap::{Binding, Group, Scope, TABLE, commands, user_commands};
-use crate::kind::Open;
-use crate::model::discovery::Discover;
+use crate::messages::connection::AgentKind;
+use crate::messages::effect::Discover;
+use crate::messages::{Action, DemoFault, FaultKind, Screen};
+use crate::model::kind::Open;
 use crate::model::place::Overlay;
+use crate::model::scene::Scene;
 use crate::model::{Model, Recording, discovery};
-use crate::msg::{Action, DemoFault, FaultKind, Screen};
-use crate::subjects::keys::plan::Application;
+use crate::observe::public_status;
+use crate::panes::filter_line;
+use crate::subjects::actions;
 use crate::subjects::keys::restore;
-use crate::subjects::members::state::Member;
-use crate::subjects::raft::public_status;
-use crate::theme::Part;
+use crate::text::text_width;
+use crate::widget::theme::Part;
 use crate::widget::{Piece, line, piece};
-use crate::{actions, text_width};
 
 /// How long the status line shows the response to a key, or the result of an operation.
 const REMARK_US: u64 = 15_000_000;

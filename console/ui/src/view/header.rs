@@ -8,16 +8,16 @@ use shared_events::Pool;
 use shared_i18n::{t, translate};
 use shared_text::format;
 
-use super::Scene;
-use crate::connection::{AgentKind, ConnectionState, Route};
+use crate::cluster::member::Member;
+use crate::messages::Action;
+use crate::messages::connection::{AgentKind, ConnectionState, Route};
 use crate::model::Recording;
 use crate::model::history::Playhead;
+use crate::model::scene::Scene;
 use crate::model::screens::{self, SCREENS};
-use crate::msg::Action;
-use crate::subjects::members::member::Member;
-use crate::subjects::raft::short_names;
-use crate::text_width;
-use crate::theme::Part;
+use crate::panes::short_names;
+use crate::text::text_width;
+use crate::widget::theme::Part;
 use crate::widget::{Piece, line, line_right, piece};
 
 /// Width of `?help` beside the tabs.

@@ -5,12 +5,12 @@ use ratatui::layout::Rect;
 use shared_cluster::mark::Mark;
 use shared_i18n::{t, translate};
 
-use super::Scene;
-use super::popup::{Popup, WIDTH_MAX};
 use crate::keymap::{Binding, Group, Scope, TABLE, commands, user_commands};
+use crate::model::scene::Scene;
 use crate::model::screens;
-use crate::text_width;
-use crate::theme::Part;
+use crate::panes::popup::{Popup, WIDTH_MAX};
+use crate::text::text_width;
+use crate::widget::theme::Part;
 use crate::widget::{Piece, piece};
 
 type Line = Vec<Piece<'static>>;

@@ -3,19 +3,20 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
+use shared_cluster::impact;
 use shared_cluster::mark::Mark;
-use shared_cluster::wording::names;
-use shared_cluster::{impact, wording};
+use shared_cluster::wording::{self, names};
 use shared_i18n::t;
 
-use super::Scene;
-use super::dialog::{DialogView, Line};
-use super::popup::Popup;
-use crate::actions::forecast::{self, Change};
-use crate::actions::target;
-use crate::subjects::raft::short_names;
-use crate::text_width;
-use crate::theme::Part;
+use crate::messages::forecast::Change;
+use crate::model::actions::dialog_view::{DialogView, Line};
+use crate::model::actions::forecast;
+use crate::model::scene::Scene;
+use crate::panes::popup::Popup;
+use crate::panes::short_names;
+use crate::subjects::target;
+use crate::text::text_width;
+use crate::widget::theme::Part;
 use crate::widget::{Piece, piece};
 
 /// The most services or locks that get a line each.

@@ -13,40 +13,33 @@ mod choices;
 pub mod click;
 mod detail;
 pub(crate) mod dialog;
-pub(crate) mod filter_line;
 mod footer;
 mod header;
 mod help;
 mod impact;
-pub(crate) mod labels;
-pub(crate) mod list;
 mod no_agent;
 pub(crate) mod offer;
 mod palette;
-pub(crate) mod placeholder;
-pub(crate) mod popup;
-pub(crate) mod resource_pane;
 mod tiny;
 mod trail;
 mod verdict;
 
 use std::cell::Cell;
 
-use click::Places;
 use ratatui::Frame;
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 
-use crate::kind::ObjectKind;
+use crate::messages::Screen;
 use crate::model::Model;
-use crate::model::panes::{ABOVE, Layout};
+use crate::model::pane_layout::{ABOVE, Layout};
 use crate::model::place::Overlay;
-use crate::msg::{Action, Screen};
+use crate::model::scene::{Places, Scene};
 use crate::subjects::keys::{self, restore};
 use crate::subjects::raft::{self, recovery};
 use crate::subjects::{access, doctor, events, members, metrics, network, overview, services};
-use crate::theme::Theme;
 use crate::widget::row;
+use crate::widget::theme::Theme;
 
 /// Draws the whole terminal. The model's derived state must have been refreshed. Returns how many lines of the popup
 /// are out of sight, which depends on how its text wraps.
@@ -68,37 +61,6 @@ pub fn draw(model: &Model, frame: &mut Frame<'_>) -> usize {
         frame.buffer_mut()[position] = full[position].clone();
     }
     hidden_lines.get()
-}
-
-#[derive(Clone, Copy)]
-pub(crate) struct Scene<'a> {
-    pub(crate) model: &'a Model,
-    pub(crate) theme: &'a Theme,
-    /// Set by the popup: how many of its lines are out of sight.
-    hidden_lines: &'a Cell<usize>,
-    /// Where tabs and rows register their places. It is set only while a click is being resolved.
-    places: Option<&'a Places>,
-}
-
-impl Scene<'_> {
-    pub(crate) fn focused(&self, kind: &'static ObjectKind) -> bool {
-        self.model.focused() == kind && self.model.place.overlay == Overlay::None
-    }
-
-    /// Registers what a click on an area does.
-    pub(crate) fn on_click(&self, area: Rect, action: Action) {
-        if let Some(places) = self.places {
-            places.borrow_mut().push((area, action));
-        }
-    }
-
-    pub(crate) fn ellipsis(&self) -> &'static str {
-        self.theme.lines().ellipsis
-    }
-
-    pub(crate) fn dot(&self) -> &'static str {
-        self.theme.lines().middle_dot
-    }
 }
 
 fn paint(model: &Model, hidden_lines: &Cell<usize>, places: Option<&Places>, area: Rect, buf: &mut Buffer) {

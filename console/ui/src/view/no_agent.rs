@@ -4,10 +4,10 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use shared_i18n::t;
 
-use super::Scene;
-use super::popup::Popup;
-use crate::connection::{ConnectionError, ConnectionState};
-use crate::theme::Part;
+use crate::messages::connection::{ConnectionError, ConnectionState};
+use crate::model::scene::Scene;
+use crate::panes::popup::Popup;
+use crate::widget::theme::Part;
 use crate::widget::{Piece, piece};
 
 /// Draws the advice. It draws nothing once there are data, or if an agent is there and refuses this console.

@@ -5,11 +5,11 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use shared_i18n::t;
 
-use super::Scene;
-use super::popup::{Popup, WIDTH_MAX};
 use crate::keymap::commands::{self, Command};
-use crate::text_width;
-use crate::theme::Part;
+use crate::model::scene::Scene;
+use crate::panes::popup::{Popup, WIDTH_MAX};
+use crate::text::text_width;
+use crate::widget::theme::Part;
 use crate::widget::{Piece, piece, text_field};
 
 /// Lines other than commands: borders, input, shell command and the blank lines around them.

@@ -8,12 +8,12 @@ use shared_events::Level;
 use shared_i18n::t;
 use shared_text::format;
 
-use super::verdict::Brevity;
-use super::{Scene, verdict};
-use crate::model::panes::LEAST;
+use super::verdict::{self, Brevity};
+use crate::model::pane_layout::LEAST;
 use crate::model::place::Overlay;
-use crate::text_width;
-use crate::theme::Part;
+use crate::model::scene::Scene;
+use crate::text::text_width;
+use crate::widget::theme::Part;
 use crate::widget::{Piece, line, piece, row};
 
 /// From this height on, the leader can have its own line.

@@ -3,9 +3,9 @@
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 
-use super::Scene;
-use crate::text_width;
-use crate::theme::Part;
+use crate::model::scene::Scene;
+use crate::text::text_width;
+use crate::widget::theme::Part;
 use crate::widget::{Piece, line, piece, row};
 
 /// The columns of the border that hold no hop: corners, margins, and the ellipsis for the hops that do not fit.

@@ -13,13 +13,14 @@ use shared_i18n::{fill, t};
 use shared_text::format;
 use shared_time::WallTime;
 
-use super::Scene;
-use crate::connection::{ConnectionError, ConnectionState};
-use crate::model::discovery::{self, Discover};
-use crate::model::panes::Layout;
-use crate::subjects::raft::short_names;
-use crate::text_width;
-use crate::theme::Part;
+use crate::messages::connection::{ConnectionError, ConnectionState};
+use crate::messages::effect::Discover;
+use crate::model::discovery;
+use crate::model::pane_layout::Layout;
+use crate::model::scene::Scene;
+use crate::panes::short_names;
+use crate::text::text_width;
+use crate::widget::theme::Part;
 use crate::widget::{Piece, line, line_right, piece};
 
 /// The width of a server's name from [`Brevity::ShortNames`] on.

@@ -2,11 +2,14 @@
 //!
 //! All text goes through [`put`], which escapes control characters and never draws beyond the given width.
 
+pub mod capabilities;
 pub mod chart;
+pub(crate) mod labels;
 pub mod panel;
 pub mod sparkline;
 pub mod table;
 pub mod text_field;
+pub mod theme;
 
 use std::borrow::Cow;
 
@@ -15,7 +18,7 @@ use ratatui::layout::Rect;
 use ratatui::style::Style;
 use shared_text::format;
 
-use crate::text_width;
+use crate::text::text_width;
 
 /// A styled part of a line.
 pub type Piece<'a> = (Cow<'a, str>, Style);

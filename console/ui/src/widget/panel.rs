@@ -3,8 +3,8 @@
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 
+use super::theme::{Part, Theme};
 use super::{Piece, line, line_right};
-use crate::theme::{Part, Theme};
 
 pub struct Panel<'a> {
     pub title: Vec<Piece<'a>>,

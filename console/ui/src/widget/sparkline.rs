@@ -1,6 +1,6 @@
 //! Sparklines and progress bars as text.
 
-use crate::theme::Lines;
+use super::theme::Lines;
 
 /// The last `columns` values as vertical bars, relative to the highest value.
 pub fn sparkline(values: &[f64], columns: usize, lines: &Lines) -> String {
@@ -32,8 +32,8 @@ pub fn bar(value: u64, full: u64, columns: usize, lines: &Lines) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::TerminalCapabilities;
-    use crate::theme::Theme;
+    use crate::widget::capabilities::TerminalCapabilities;
+    use crate::widget::theme::Theme;
 
     #[test]
     fn sparkline_keeps_the_newest_values_and_scales_to_the_highest() {

@@ -10,9 +10,9 @@ use ratatui::style::{Modifier, Style};
 use shared_cluster::mark::Mark;
 use shared_text::format;
 
+use super::theme::{Part, Theme};
 use super::{put, row};
-use crate::text_width;
-use crate::theme::{Part, Theme};
+use crate::text::text_width;
 
 #[derive(Clone, Debug)]
 pub struct Column {
@@ -270,7 +270,7 @@ impl Table<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::TerminalCapabilities;
+    use crate::widget::capabilities::TerminalCapabilities;
 
     #[track_caller]
     fn check(width: u16, expected: &[(usize, u16)]) {

@@ -3,10 +3,10 @@
 use ratatui::style::Modifier;
 use shared_text::format;
 
+use super::theme::{Part, Theme};
 use super::{Piece, piece};
-use crate::text_field::Cursor;
-use crate::text_width;
-use crate::theme::{Part, Theme};
+use crate::text::text_field::Cursor;
+use crate::text::text_width;
 
 /// The text in at most `columns`. The cursor is a bar at the end of the text, and a reversed character within it.
 pub fn pieces(theme: &Theme, part: Part, text: &str, cursor: Option<Cursor>, columns: usize) -> Vec<Piece<'static>> {

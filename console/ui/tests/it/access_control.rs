@@ -1,8 +1,9 @@
 //! The screen under ACLs: a token that the agent does not know, and rows that a token may not read.
 
-use console_fixture::{self as fixture, assert_hides, assert_shows};
-use console_ui::connection::{ConnectionError, Listing};
-use console_ui::polled::Polled;
+use console_fixture as fixture;
+use console_fixture::{assert_hides, assert_shows};
+use console_ui::messages::connection::{ConnectionError, Listing};
+use console_ui::messages::polled::Polled;
 
 /// The texts for an unknown token: that of Consul 1.8 and Quorate, and that of current Consul.
 const UNKNOWN_TOKEN: [&str; 2] = ["ACL not found", "token does not exist: ACL not found"];

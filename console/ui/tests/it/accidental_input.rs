@@ -1,10 +1,11 @@
 //! Pasted text, and text typed into the wrong window, must not change a cluster.
 
-use console_fixture::{self as fixture, Scenario, assert_shows};
-use console_ui::actions::forecast::Forecast;
+use console_fixture as fixture;
+use console_fixture::{Scenario, assert_shows};
 use console_ui::keymap;
+use console_ui::messages::forecast::Forecast;
+use console_ui::messages::{Action, Effect, Msg};
 use console_ui::model::Model;
-use console_ui::msg::{Action, Effect, Msg};
 use console_ui::update::update;
 use crossterm::event::{KeyCode, KeyEvent};
 use shared_cluster::change_request::ChangeRequest;

@@ -1,11 +1,10 @@
 //! Agents that restart, with or without their data, or as another cluster.
 
-use console_fixture::{
-    self as fixture, IDS, Scenario, assert_hides, assert_shows, member, progress, raft_state, t, won,
-};
-use console_ui::connection::{AgentKind, ConnectionError, ConnectionState};
-use console_ui::msg::{Msg, PollError, Source, StreamFrame};
-use console_ui::polled::Polled;
+use console_fixture as fixture;
+use console_fixture::{IDS, Scenario, assert_hides, assert_shows, member, progress, raft_state, t, won};
+use console_ui::messages::connection::{AgentKind, ConnectionError, ConnectionState};
+use console_ui::messages::polled::Polled;
+use console_ui::messages::{Msg, PollError, Source, StreamFrame};
 use serde_json::json;
 use shared_cluster::timeline::Phase;
 use shared_events::*;

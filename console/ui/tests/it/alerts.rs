@@ -1,9 +1,11 @@
 //! The terminal is told once of each change for the worse, on whatever screen.
 
-use console_fixture::{self as fixture, IDS, Scenario, crowded_checks, member};
-use console_ui::alerts::{Alerts, Channel};
-use console_ui::connection::ConnectionError;
-use console_ui::polled::Polled;
+use console_fixture as fixture;
+use console_fixture::{IDS, Scenario, crowded_checks, member};
+use console_ui::messages::connection::ConnectionError;
+use console_ui::messages::polled::Polled;
+use console_ui::model::alert_settings::Channel;
+use console_ui::update::alerts::Alerts;
 use shared_events::{Body, MemberEvent, MemberStatus};
 
 struct Watched {

@@ -1,7 +1,7 @@
 //! The lists that the palette opens, and sidecars.
 
 use console_fixture as fixture;
-use console_ui::polled::Polled;
+use console_ui::messages::polled::Polled;
 use console_ui::subjects::catalog::config_entries::CONFIG_ENTRIES;
 use console_ui::subjects::catalog::intentions::INTENTIONS;
 use serde_json::json;

@@ -2,15 +2,16 @@
 
 use std::sync::Arc;
 
-use console_fixture::{self as fixture, Scenario, t};
-use console_ui::connection::{AgentId, Identity};
-use console_ui::keymap::user_commands::UserCommand;
-use console_ui::msg::KindId;
-use console_ui::msg::{Effect, Msg, Screen};
-use console_ui::polled::Polled;
-use console_ui::subjects::changes::state::{Origin, Report, Subject};
-use console_ui::subjects::events::node_log::{LogReport, LogWatch};
-use console_ui::update::{navigation, update};
+use console_fixture as fixture;
+use console_fixture::{Scenario, t};
+use console_ui::messages::changes::{Origin, Report, Subject};
+use console_ui::messages::connection::{AgentId, Identity};
+use console_ui::messages::node_log::{LogReport, LogWatch};
+use console_ui::messages::polled::Polled;
+use console_ui::messages::user_command::UserCommand;
+use console_ui::messages::{Effect, KindId, Msg, Screen};
+use console_ui::panes::navigation;
+use console_ui::update::update;
 use shared_api::changes::{Action, Change, HealthChange, HealthChanges, Kind, Object, RecentChanges};
 use shared_api::kv_history::Author;
 use shared_events::Level;

@@ -1,9 +1,10 @@
 //! The Compare screen: two agents side by side, before and during a network partition.
 
-use console_fixture::{self as fixture, Scenario, answer, peers, t};
-use console_ui::connection::{AgentId, ConnectionError, Identity};
-use console_ui::msg::{Effect, Msg};
-use console_ui::polled::{AgentView, Polled};
+use console_fixture as fixture;
+use console_fixture::{Scenario, answer, peers, t};
+use console_ui::messages::connection::{AgentId, ConnectionError, Identity};
+use console_ui::messages::polled::{AgentView, Polled};
+use console_ui::messages::{Effect, Msg};
 use console_ui::update::refresh_derived;
 use serde_json::json;
 

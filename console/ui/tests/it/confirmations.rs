@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use console_fixture::{self as fixture, Scenario, assert_hides, assert_shows, listed, t};
+use console_fixture as fixture;
+use console_fixture::{Scenario, assert_hides, assert_shows, listed, t};
 use console_ui::keymap::TABLE;
 use console_ui::keymap::commands::{self, Run};
-use console_ui::msg::{Action, Effect, Msg};
-use console_ui::polled::Polled;
+use console_ui::messages::polled::Polled;
+use console_ui::messages::{Action, Effect, Msg};
 use console_ui::subjects::access::policies::POLICIES;
 use console_ui::subjects::access::tokens::{self, TOKENS};
 use serde_json::json;

@@ -4,9 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use console_fixture::{IDS, Scenario, check, entry, instances, member, progress, raft_state, running, serf};
-use console_ui::connection::{AgentKind, ConnectionState};
-use console_ui::msg::StreamFrame;
-use console_ui::polled::Polled;
+use console_ui::messages::StreamFrame;
+use console_ui::messages::connection::{AgentKind, ConnectionState};
+use console_ui::messages::polled::Polled;
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use console_fixture::{
-    self as fixture, IDS, Scenario, answer, assert_hides, assert_shows, member, peers, progress, raft_state, t, won,
-};
-use console_ui::connection::{AgentKind, ConnectionState, Identity};
-use console_ui::msg::{Action, Msg, TimeStep};
-use console_ui::polled::Polled;
+use console_fixture as fixture;
+use console_fixture::{IDS, Scenario, answer, assert_hides, assert_shows, member, peers, progress, raft_state, t, won};
+use console_ui::messages::connection::{AgentKind, ConnectionState, Identity};
+use console_ui::messages::polled::Polled;
+use console_ui::messages::{Action, Msg, TimeStep};
 use serde_json::json;
 use shared_cluster::quorum::Verdict;
 use shared_cluster::timeline::Phase;
@@ -264,7 +263,7 @@ fn timeline_of_the_past_ends_at_the_displayed_moment() {
     assert_shows(&mut scenario, &["Leadership  last", " now "]);
     console_ui::update::update(
         &mut scenario.model,
-        console_ui::msg::Msg::Action(Action::TimeTravel(TimeStep::PreviousEvent)),
+        console_ui::messages::Msg::Action(Action::TimeTravel(TimeStep::PreviousEvent)),
     );
     assert_shows(&mut scenario, &["until 10:01:"]);
     assert_hides(&mut scenario, &[" now "]);

@@ -1,12 +1,13 @@
 //! Dialogs wait for the forecast of their change, and take several marked nodes together.
 
-use console_fixture::{self as fixture, IDS, Scenario, assert_hides, assert_shows, check, member};
-use console_ui::actions::forecast::Change;
-use console_ui::change_request::Response;
-use console_ui::connection::ConnectionError;
-use console_ui::msg::Effect;
-use console_ui::node_agent::WayError;
-use console_ui::polled::Polled;
+use console_fixture as fixture;
+use console_fixture::{IDS, Scenario, assert_hides, assert_shows, check, member};
+use console_ui::messages::Effect;
+use console_ui::messages::change_request::Response;
+use console_ui::messages::connection::ConnectionError;
+use console_ui::messages::forecast::Change;
+use console_ui::messages::node_agent::WayError;
+use console_ui::messages::polled::Polled;
 use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::service_impact::{Disruption, ServiceImpact, ServiceLoss, Visibility};
 use shared_events::MemberStatus;

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use console_fixture::{self as fixture, IDS, Scenario, answer, t};
-use console_ui::connection::{AgentId, ConnectionError, ConnectionState};
-use console_ui::model::discovery::Discover;
-use console_ui::msg::{DiscoveredServer, Effect, ListedServer, Msg};
-use console_ui::polled::Polled;
+use console_fixture as fixture;
+use console_fixture::{IDS, Scenario, answer, t};
+use console_ui::messages::connection::{AgentId, ConnectionError, ConnectionState};
+use console_ui::messages::effect::Discover;
+use console_ui::messages::polled::Polled;
+use console_ui::messages::{DiscoveredServer, Effect, ListedServer, Msg};
 use console_ui::subjects::elections::post_mortem;
 use console_ui::update::refresh_derived;
 use serde_json::json;

@@ -1,11 +1,10 @@
 //! Stepping back in time, and events from servers that are not in use.
 
-use console_fixture::{
-    self as fixture, IDS, Scenario, assert_hides, assert_shows, member, progress, raft_state, t, won,
-};
-use console_ui::connection::AgentId;
-use console_ui::msg::{Effect, Msg};
-use console_ui::polled::Polled;
+use console_fixture as fixture;
+use console_fixture::{IDS, Scenario, assert_hides, assert_shows, member, progress, raft_state, t, won};
+use console_ui::messages::connection::AgentId;
+use console_ui::messages::polled::Polled;
+use console_ui::messages::{Effect, Msg};
 use shared_events::*;
 
 fn fails(scenario: &mut Scenario, ms: i64, at: usize) {
@@ -175,13 +174,17 @@ fn elections_from_other_servers_wait_for_the_snapshot() {
     let record = won(41, -5_000, "srv-1", &["srv-1", "srv-3"], 300);
     send_from_other(&mut scenario, 5, "srv-1", 3, Body::Election(ElectionEvent::Past(record)));
     assert_eq!(scenario.model.cluster.raft.elections.len(), 0);
-    scenario
-        .link(6, console_ui::connection::ConnectionState::Live { kind: console_ui::connection::AgentKind::Quorate });
-    scenario.frame(7, console_ui::msg::StreamFrame::SnapshotBegin);
+    scenario.link(
+        6,
+        console_ui::messages::connection::ConnectionState::Live {
+            kind: console_ui::messages::connection::AgentKind::Quorate,
+        },
+    );
+    scenario.frame(7, console_ui::messages::StreamFrame::SnapshotBegin);
     fixture::running(&mut scenario, 10, "srv-2", IDS[1], "172.20.20.11");
     let state = raft_state(3, Role::Follower, 41, Some(0), Some(-5_000));
     scenario.event(11, "srv-2", Body::Raft(RaftEvent::State(state)));
-    scenario.frame(12, console_ui::msg::StreamFrame::SnapshotEnd);
+    scenario.frame(12, console_ui::messages::StreamFrame::SnapshotEnd);
     assert_eq!(scenario.model.cluster.raft.elections.len(), 1);
 }
 

@@ -1,10 +1,11 @@
 //! The history of keys on screen, and restores from it.
 
-use console_fixture::{self as fixture, Scenario, assert_hides, assert_shows, t};
-use console_ui::actions::forecast::{Change, Forecast};
-use console_ui::msg::{Effect, Msg};
-use console_ui::subjects::keys::plan::{HistoryRestore, Intent, PlanEvent, Proposal};
-use console_ui::subjects::keys::restore::query::{BulkWrite, Origin, Query, Reply, Selection};
+use console_fixture as fixture;
+use console_fixture::{Scenario, assert_hides, assert_shows, t};
+use console_ui::messages::forecast::{Change, Forecast};
+use console_ui::messages::key_plan::{HistoryRestore, Intent, PlanEvent, Proposal};
+use console_ui::messages::key_query::{BulkWrite, Origin, Query, Reply, Selection};
+use console_ui::messages::{Effect, Msg};
 use console_ui::update::{refresh_derived, update};
 use shared_api::kv_history::{Author, History, Operation, Prefix, Version};
 use shared_cluster::mark::Mark;

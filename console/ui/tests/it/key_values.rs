@@ -1,10 +1,11 @@
 //! The Keys screen: folders, values, and changes that never overwrite those of somebody else.
 
-use console_fixture::{self as fixture, Scenario, assert_hides, assert_shows, t};
-use console_ui::change_request::Response;
-use console_ui::msg::{Effect, KeyWatch, Msg};
-use console_ui::polled::{Polled, SessionEntry};
-use console_ui::subjects::keys::plan::Intent;
+use console_fixture as fixture;
+use console_fixture::{Scenario, assert_hides, assert_shows, t};
+use console_ui::messages::change_request::Response;
+use console_ui::messages::key_plan::Intent;
+use console_ui::messages::polled::{Polled, SessionEntry};
+use console_ui::messages::{Effect, KeyWatch, Msg};
 use shared_api::kv::KvPair;
 use shared_cluster::change_request::ChangeRequest;
 use shared_events::{Body, LockEvent, SessionEnd, SessionEvent, SessionIdentity};

@@ -2,20 +2,20 @@
 
 use std::collections::BTreeSet;
 
-use console_fixture::{self as fixture, Scenario};
-use console_ui::kind::ObjectKind;
-use console_ui::kind::detail::Field;
-use console_ui::kind::object::ObjectRef;
-use console_ui::lookup::Lookup;
+use console_fixture as fixture;
+use console_fixture::Scenario;
+use console_ui::messages::field::Field;
+use console_ui::messages::lookup::Lookup;
+use console_ui::messages::object::ObjectRef;
+use console_ui::messages::polled::Polled;
+use console_ui::messages::{KindId, Msg, Screen};
+use console_ui::model::kind::ObjectKind;
 use console_ui::model::screens::{INNER_SCREENS, SCREENS};
-use console_ui::msg::KindId;
-use console_ui::msg::{Msg, Screen};
-use console_ui::polled::Polled;
+use console_ui::panes::navigation;
 use console_ui::subjects::access::auth_methods::AUTH_METHODS;
 use console_ui::subjects::access::policies::POLICIES;
 use console_ui::subjects::access::sessions::SESSIONS;
 use console_ui::subjects::access::tokens::TOKENS;
-use console_ui::update::navigation;
 use serde_json::json;
 
 #[test]

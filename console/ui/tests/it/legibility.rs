@@ -2,12 +2,12 @@
 
 use std::collections::HashSet;
 
-use console_fixture::{self as fixture, IDS, Scenario, assert_hides, assert_shows, member};
-use console_ui::connection::{AgentKind, ConnectionError, ConnectionState};
-use console_ui::model::Colors;
-use console_ui::msg::{Msg, PollError, Source};
-use console_ui::polled::{EntryNode, Polled};
-use console_ui::subjects::metrics::state::Sample;
+use console_fixture as fixture;
+use console_fixture::{IDS, Scenario, assert_hides, assert_shows, member};
+use console_ui::messages::connection::{AgentKind, ConnectionError, ConnectionState};
+use console_ui::messages::polled::{EntryNode, Polled, Sample};
+use console_ui::messages::{Msg, PollError, Source};
+use console_ui::widget::capabilities::Colors;
 use ratatui::style::Modifier;
 use shared_events::*;
 

@@ -1,11 +1,11 @@
 //! From object to object with `enter` and `esc`, marks, raw JSON, hidden values and answers.
 
-use console_fixture::{self as fixture, Scenario};
-use console_ui::lookup::Lookup;
+use console_fixture as fixture;
+use console_fixture::Scenario;
+use console_ui::messages::lookup::Lookup;
+use console_ui::messages::polled::Polled;
+use console_ui::messages::{Action, Effect, KindId, Msg};
 use console_ui::model::place::Overlay;
-use console_ui::msg::KindId;
-use console_ui::msg::{Action, Effect, Msg};
-use console_ui::polled::Polled;
 use console_ui::subjects::access::policies::POLICIES;
 use console_ui::subjects::access::tokens::TOKENS;
 use console_ui::subjects::checks::kind::CHECKS;

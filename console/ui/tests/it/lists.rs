@@ -1,8 +1,9 @@
 //! The lists of all panes: filters, sort order and columns work the same on each.
 
-use console_fixture::{self as fixture, Scenario, assert_hides, assert_shows, member};
-use console_ui::kind::ObjectKind;
-use console_ui::msg::{Action, CopyFormat, Effect, Msg};
+use console_fixture as fixture;
+use console_fixture::{Scenario, assert_hides, assert_shows, member};
+use console_ui::messages::{Action, CopyFormat, Effect, Msg};
+use console_ui::model::kind::ObjectKind;
 use console_ui::subjects::catalog::config_entries::CONFIG_ENTRIES;
 use console_ui::subjects::checks::kind::CHECKS;
 use console_ui::subjects::elections::kind::ELECTIONS;

@@ -1,10 +1,10 @@
 //! With ACLs and one address, the verdict outlives the agent in use.
 
-use console_fixture::{self as fixture, AGENT, IDS, Scenario, assert_hides, assert_shows, member, t};
-use console_ui::connection::{AgentId, AgentKind, ConnectionError, ConnectionState};
-use console_ui::model::discovery::Discover;
-use console_ui::msg::{DiscoveredServer, Effect, Msg};
-use console_ui::subjects::raft::public_status::ServerStatus;
+use console_fixture as fixture;
+use console_fixture::{AGENT, IDS, Scenario, assert_hides, assert_shows, member, t};
+use console_ui::messages::connection::{AgentId, AgentKind, ConnectionError, ConnectionState};
+use console_ui::messages::effect::Discover;
+use console_ui::messages::{DiscoveredServer, Effect, Msg, ServerStatus};
 use console_ui::update::refresh_derived;
 use shared_events::{Body, MemberEvent, MemberStatus};
 

@@ -1,8 +1,9 @@
 //! The dialog of a migration, played as messages.
 
-use console_fixture::{self as fixture, Scenario, assert_shows, t};
-use console_ui::job::MigrationEvent;
-use console_ui::msg::{Effect, Msg};
+use console_fixture as fixture;
+use console_fixture::{Scenario, assert_shows, t};
+use console_ui::messages::job::MigrationEvent;
+use console_ui::messages::{Effect, Msg};
 use shared_cluster::mark::Mark;
 
 fn planned() -> Scenario {

@@ -1,7 +1,8 @@
 //! The Network screen: suspicions with their accusers, and round trips between all pairs.
 
-use console_fixture::{self as fixture, Scenario, answer, member};
-use console_ui::polled::Polled;
+use console_fixture as fixture;
+use console_fixture::{Scenario, answer, member};
+use console_ui::messages::polled::Polled;
 use serde_json::json;
 use shared_events::*;
 

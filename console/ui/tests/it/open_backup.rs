@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use console_fixture::{self as fixture, Scenario, t};
-use console_ui::subjects::keys::backup::contents::{Backup, Entry};
-use console_ui::subjects::keys::restore::query::Reply;
+use console_fixture as fixture;
+use console_fixture::{Scenario, t};
+use console_ui::messages::backup::{Backup, Entry};
+use console_ui::messages::key_query::Reply;
 use console_ui::update::open_backup;
 
 use crate::key_history::reply;

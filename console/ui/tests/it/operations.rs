@@ -1,11 +1,12 @@
 //! Operations on members: the confirmation dialog, the request, and how its result is followed.
 
-use console_fixture::{self as fixture, AGENT, IDS, Scenario, assert_hides, assert_shows, member, peers, t};
-use console_ui::actions::Confirmation;
-use console_ui::change_request::{OpenPort, Response};
-use console_ui::connection::{AgentId, ConnectionError, ConnectionState, Destination, Identity};
-use console_ui::msg::{Effect, Msg};
-use console_ui::polled::Polled;
+use console_fixture as fixture;
+use console_fixture::{AGENT, IDS, Scenario, assert_hides, assert_shows, member, peers, t};
+use console_ui::messages::change_request::{OpenPort, Response};
+use console_ui::messages::connection::{AgentId, ConnectionError, ConnectionState, Destination, Identity};
+use console_ui::messages::polled::Polled;
+use console_ui::messages::{Effect, Msg};
+use console_ui::model::actions::Confirmation;
 use serde_json::json;
 use shared_cluster::change_request::ChangeRequest;
 use shared_events::*;

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use console_fixture::{self as fixture, AGENT, IDS, Scenario, assert_hides, assert_shows, check, member, t};
-use console_ui::msg::{Msg, PollError, Source};
-use console_ui::polled::{CheckAge, CheckAges, Polled};
+use console_fixture as fixture;
+use console_fixture::{AGENT, IDS, Scenario, assert_hides, assert_shows, check, member, t};
+use console_ui::messages::polled::{CheckAge, CheckAges, Polled};
+use console_ui::messages::{Msg, PollError, Source};
 use console_ui::subjects::overview::kind::ATTENTION;
 use console_ui::subjects::raft::kind::SERVERS;
 use shared_api::conditions::{Condition, Conditions, Kind};

@@ -1,15 +1,16 @@
 //! The ways to a node's own agent, the consent that opens them, and the address field that appears when none works.
 
-use console_fixture::{self as fixture, Scenario, assert_hides, assert_shows, t};
-use console_ui::actions::Confirmation;
-use console_ui::connection::{ConnectionError, Identity, Route};
-use console_ui::model::agent::Agent;
-use console_ui::model::consent::{Answer, Store};
-use console_ui::model::discovery::Discover;
-use console_ui::msg::{Action, DialogKey, Effect, Msg};
-use console_ui::node_agent::{NodeAgent, WayError};
+use console_fixture as fixture;
+use console_fixture::{Scenario, assert_hides, assert_shows, t};
+use console_ui::cluster::agent::Agent;
+use console_ui::messages::connection::{ConnectionError, Identity, Route};
+use console_ui::messages::consent::{Answer, Store};
+use console_ui::messages::effect::Discover;
+use console_ui::messages::node_agent::{NodeAgent, WayError};
+use console_ui::messages::node_log::{Link, LogReport};
+use console_ui::messages::{Action, DialogKey, Effect, Msg};
+use console_ui::model::actions::Confirmation;
 use console_ui::subjects::catalog::nodes::CATALOG_NODES;
-use console_ui::subjects::events::node_log::{Link, LogReport};
 use console_ui::update::{refresh_derived, update};
 use serde_json::json;
 use shared_events::MemberStatus;

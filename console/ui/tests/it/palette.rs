@@ -1,13 +1,14 @@
 //! The command palette: what it finds, and what it runs.
 
-use console_fixture::{self as fixture, Scenario, assert_hides, assert_shows};
-use console_ui::actions::AnyAction;
+use console_fixture as fixture;
+use console_fixture::{Scenario, assert_hides, assert_shows};
 use console_ui::keymap::{self, TABLE, commands};
-use console_ui::kind::detail::Field;
-use console_ui::lookup::Lookup;
+use console_ui::messages::field::Field;
+use console_ui::messages::lookup::Lookup;
+use console_ui::messages::{Action, DemoAction, Effect, Msg, Screen};
 use console_ui::model::place::Overlay;
 use console_ui::model::screens::SCREENS;
-use console_ui::msg::{Action, DemoAction, Effect, Msg, Screen};
+use console_ui::subjects::actions::AnyAction;
 use console_ui::update;
 use crossterm::event::{KeyCode, KeyEvent};
 use shared_cluster::operation::OperationKind;

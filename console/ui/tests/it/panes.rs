@@ -1,14 +1,12 @@
 //! The figures, keys and columns that a pane shows, and those that it leaves out.
 
-use console_fixture::{self as fixture, assert_hides, assert_shows, t};
-use console_ui::msg::KindId;
-use console_ui::msg::Msg;
-use console_ui::polled::Polled;
+use console_fixture as fixture;
+use console_fixture::{assert_hides, assert_shows, t};
+use console_ui::messages::polled::{Polled, Sample};
+use console_ui::messages::{Diagnosis, KindId, Msg};
 use console_ui::subjects::access::locks::LOCKS;
 use console_ui::subjects::access::sessions::SESSIONS;
 use console_ui::subjects::catalog::intentions::INTENTIONS;
-use console_ui::subjects::doctor::state::Diagnosis;
-use console_ui::subjects::metrics::state::Sample;
 use console_ui::update::update;
 use serde_json::json;
 use shared_cluster::election::OutageDuration;

@@ -1,12 +1,11 @@
 //! Partitions: the verdict is that of the cluster, or is labelled as one agent's view.
 
-use console_fixture::{
-    self as fixture, IDS, Scenario, answer, assert_hides, assert_shows, member, peers, progress, raft_state, t,
-};
-use console_ui::connection::{AgentId, AgentKind, ConnectionError, ConnectionState, Identity};
-use console_ui::model::discovery::Discover;
-use console_ui::msg::{DiscoveredServer, Effect, Msg, RaftPort, StreamFrame};
-use console_ui::polled::Polled;
+use console_fixture as fixture;
+use console_fixture::{IDS, Scenario, answer, assert_hides, assert_shows, member, peers, progress, raft_state, t};
+use console_ui::messages::connection::{AgentId, AgentKind, ConnectionError, ConnectionState, Identity};
+use console_ui::messages::effect::Discover;
+use console_ui::messages::polled::Polled;
+use console_ui::messages::{DiscoveredServer, Effect, Msg, RaftPort, StreamFrame};
 use console_ui::update::refresh_derived;
 use serde_json::json;
 use shared_cluster::impact::CrashResult;

@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
-use console_fixture::{self as fixture, Scenario, assert_hides, assert_shows, t};
+use console_fixture as fixture;
+use console_fixture::{Scenario, assert_hides, assert_shows, t};
 use console_plan::journal::Journal;
 use console_plan::object::{Content, Name, State, Stored};
 use console_plan::{Plan, Wanted};
-use console_ui::actions::forecast::{Change, Forecast};
-use console_ui::msg::{Effect, Msg};
-use console_ui::polled::Polled;
-use console_ui::subjects::keys::plan::{Intent, PlanEvent, PlanRequest, Proposal};
+use console_ui::messages::forecast::{Change, Forecast};
+use console_ui::messages::key_plan::{Intent, PlanEvent, PlanRequest, Proposal};
+use console_ui::messages::polled::Polled;
+use console_ui::messages::{Effect, Msg};
 use console_ui::update::{refresh_derived, update};
 use shared_cluster::mark::Mark;
 

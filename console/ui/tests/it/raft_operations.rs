@@ -1,13 +1,12 @@
 //! Operations on Raft: leadership transfer, removal of a peer and recovery; and leaders without a quorum.
 
-use console_fixture::{
-    self as fixture, AGENT, IDS, Scenario, assert_hides, assert_shows, member, peers, progress, raft_state, t,
-};
-use console_ui::actions::Confirmation;
-use console_ui::change_request::Response;
-use console_ui::connection::{AgentId, Destination};
+use console_fixture as fixture;
+use console_fixture::{AGENT, IDS, Scenario, assert_hides, assert_shows, member, peers, progress, raft_state, t};
 use console_ui::keymap::{self, Group, TABLE};
-use console_ui::msg::{Action, DialogKey, Effect, Msg};
+use console_ui::messages::change_request::Response;
+use console_ui::messages::connection::{AgentId, Destination};
+use console_ui::messages::{Action, DialogKey, Effect, Msg};
+use console_ui::model::actions::Confirmation;
 use console_ui::update::update;
 use crossterm::event::KeyEvent;
 use shared_cluster::change_request::ChangeRequest;
@@ -355,7 +354,7 @@ fn transfer_warns_only_of_versions_without_the_endpoint() {
         let identity = scenario.model.cluster.identity().expect("it is known").clone();
         scenario.polled(
             60_000,
-            console_ui::polled::Polled::Identity(console_ui::connection::Identity {
+            console_ui::messages::polled::Polled::Identity(console_ui::messages::connection::Identity {
                 version: version.into(),
                 ..identity
             }),

@@ -7,10 +7,11 @@
 
 use std::time::{Duration, Instant};
 
-use console_fixture::{self as fixture, Scenario, t};
-use console_ui::actions::Confirmation;
+use console_fixture as fixture;
+use console_fixture::{Scenario, t};
 use console_ui::keymap;
-use console_ui::msg::{Effect, Msg};
+use console_ui::messages::{Effect, Msg};
+use console_ui::model::actions::Confirmation;
 use console_ui::update::update;
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use rand::rngs::SmallRng;

@@ -1,12 +1,13 @@
 //! The decisions of a rolling restart, played as messages.
 
-use console_fixture::{self as fixture, IDS, Scenario, assert_shows, member, progress, t};
-use console_ui::connection::{AgentId, AgentKind, Identity, Route};
-use console_ui::job::{Job, Outcome};
-use console_ui::model::agent::Agent;
+use console_fixture as fixture;
+use console_fixture::{IDS, Scenario, assert_shows, member, progress, t};
+use console_ui::cluster::agent::Agent;
+use console_ui::messages::Msg;
+use console_ui::messages::connection::{AgentId, AgentKind, Identity, Route};
+use console_ui::messages::job::{Job, Outcome};
 use console_ui::model::rollout::{PlanError, RestartOptions, Rollout};
 use console_ui::model::task::TaskState;
-use console_ui::msg::Msg;
 use shared_cluster::mark::Mark;
 use shared_events::{Body, MemberEvent, MemberStatus};
 

@@ -1,12 +1,11 @@
 //! Sends messages to the model and checks the screen and the effects.
 
-use console_fixture::{
-    self as fixture, AGENT, IDS, Scenario, assert_hides, assert_shows, member, progress, raft_state, t, won,
-};
-use console_ui::connection::{AgentId, AgentKind, ConnectionError, ConnectionState};
+use console_fixture as fixture;
+use console_fixture::{AGENT, IDS, Scenario, assert_hides, assert_shows, member, progress, raft_state, t, won};
+use console_ui::messages::connection::{AgentId, AgentKind, ConnectionError, ConnectionState};
+use console_ui::messages::polled::Polled;
+use console_ui::messages::{Action, Effect, Msg, PollError, Screen, Source, StreamFrame};
 use console_ui::model::place::Overlay;
-use console_ui::msg::{Action, Effect, Msg, PollError, Screen, Source, StreamFrame};
-use console_ui::polled::Polled;
 use console_ui::subjects::instances::kind::INSTANCES;
 use console_ui::subjects::members::kind::MEMBERS;
 use console_ui::subjects::services::kind::SERVICES;
@@ -355,7 +354,7 @@ fn polled_leader_is_shown_with_the_time_since_its_return() {
 #[test]
 fn agent_of_another_datacenter_clears_the_data() {
     let mut scenario = fixture::hashicorp();
-    let identity = console_ui::connection::Identity {
+    let identity = console_ui::messages::connection::Identity {
         node: "far".into(),
         datacenter: "dc2".into(),
         server: true,
@@ -493,7 +492,7 @@ fn click_selects_a_row_and_opens_a_tab() {
 fn configured_columns_replace_those_of_a_list() {
     let mut scenario = fixture::three();
     let names = ["node", "id"].map(str::to_owned);
-    console_ui::kind::lists::choose_columns(&mut scenario.model, &MEMBERS, &names).expect("known columns");
+    console_ui::model::kind::lists::choose_columns(&mut scenario.model, &MEMBERS, &names).expect("known columns");
     scenario.press("2");
     assert_shows(&mut scenario, &["NODE", "ID"]);
     assert_hides(&mut scenario, &["ADDRESS", "STATUS"]);

@@ -3,14 +3,14 @@
 //! One snapshot holds one screen; its folder names fixture and size, its file the keys. After a change, run
 //! `INSTA_UPDATE=always cargo test -p console-ui --test it` and review the difference as a user would.
 
-use console_fixture::{self as fixture, Scenario, text};
-use console_ui::polled::Polled;
+use console_fixture as fixture;
+use console_fixture::{Scenario, text};
+use console_ui::messages::polled::{Polled, Sample};
 use console_ui::subjects::access::auth_methods::AUTH_METHODS;
 use console_ui::subjects::access::policies::POLICIES;
 use console_ui::subjects::access::roles::ROLES;
 use console_ui::subjects::access::sessions::SESSIONS;
 use console_ui::subjects::access::tokens::TOKENS;
-use console_ui::subjects::metrics::state::Sample;
 use ratatui::buffer::Buffer;
 use ratatui::style::{Color, Modifier};
 use serde_json::json;

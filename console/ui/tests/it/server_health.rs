@@ -1,8 +1,9 @@
 //! Server health and contact times on the Raft screen, from autopilot and from the leader's events.
 
-use console_fixture::{self as fixture, AGENT, IDS, Scenario, answer, assert_hides, assert_shows, progress, t};
-use console_ui::msg::{Msg, PollError, Source};
-use console_ui::polled::Polled;
+use console_fixture as fixture;
+use console_fixture::{AGENT, IDS, Scenario, answer, assert_hides, assert_shows, progress, t};
+use console_ui::messages::polled::Polled;
+use console_ui::messages::{Msg, PollError, Source};
 use serde_json::json;
 use shared_api::operator::AutopilotConfiguration;
 

@@ -1,13 +1,13 @@
 //! The Services screen: counts, requests, status history and maintenance.
 
+use console_fixture as fixture;
 use console_fixture::{
-    self as fixture, AGENT, Scenario, assert_hides, assert_shows, checks, entry, instances, member, service_check, t,
-    web,
+    AGENT, Scenario, assert_hides, assert_shows, checks, entry, instances, member, service_check, t, web,
 };
-use console_ui::change_request::Response;
-use console_ui::connection::Destination;
-use console_ui::msg::{CatalogWatch, Effect, Msg, PollError, ServerKind, Source};
-use console_ui::polled::Polled;
+use console_ui::messages::change_request::Response;
+use console_ui::messages::connection::Destination;
+use console_ui::messages::polled::Polled;
+use console_ui::messages::{CatalogWatch, Effect, Msg, PollError, ServerKind, Source};
 use console_ui::update::refresh_derived;
 use shared_cluster::change_request::ChangeRequest;
 use shared_events::*;
@@ -95,7 +95,7 @@ fn instance_shows_its_status_history() {
     let row = screen.lines().find(|line| line.contains("172.20.20.31:8080")).expect("its row").to_owned();
     assert!(row.contains("✖") && row.contains("●") && row.contains("▲"), "{row}");
     // The status history is shown as unknown for the time in which the agent was unreachable.
-    scenario.lost(600_000, console_ui::connection::ConnectionError::Ended, 1, 601_000);
+    scenario.lost(600_000, console_ui::messages::connection::ConnectionError::Ended, 1, 601_000);
     scenario.tick(900_000);
     assert_shows(&mut scenario, &["····"]);
 }

@@ -3,12 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use console_fixture::{
-    self as fixture, AGENT, Scenario, assert_hides, assert_shows, checks, entry, instances, serf, t, web,
-};
-use console_ui::connection::RetryJoin;
-use console_ui::msg::{DemoAction, Effect, Msg, PollError, Source, StreamFrame};
-use console_ui::polled::Polled;
+use console_fixture as fixture;
+use console_fixture::{AGENT, Scenario, assert_hides, assert_shows, checks, entry, instances, serf, t, web};
+use console_ui::messages::connection::RetryJoin;
+use console_ui::messages::polled::Polled;
+use console_ui::messages::{DemoAction, Effect, Msg, PollError, Source, StreamFrame};
 use console_ui::subjects::raft::recovery;
 use shared_cluster::timeline::Phase;
 use shared_events::*;
@@ -116,7 +115,7 @@ fn popup_does_not_scroll_past_its_last_line() {
     scenario.press("4 j");
     let long = (0..100).map(|n| format!("line {n}\n")).collect::<String>();
     scenario.polled(590_050, web("warning", &long, &[]));
-    scenario.polled(590_050, console_ui::polled::Polled::Checks(fixture::checks("warning", &long)));
+    scenario.polled(590_050, console_ui::messages::polled::Polled::Checks(fixture::checks("warning", &long)));
     scenario.press("tab enter enter");
     scenario.screen(80, 24);
     scenario.press("G j");

@@ -1,7 +1,8 @@
 //! Draws every screen, dialog and state at every size, also when the terminal's size differs from the model's.
 
-use console_fixture::{self as fixture, Scenario};
-use console_ui::msg::Msg;
+use console_fixture as fixture;
+use console_fixture::Scenario;
+use console_ui::messages::Msg;
 use console_ui::view;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};

@@ -1,8 +1,9 @@
 //! The cursor and the editing keys of dialogs, filters and the palette.
 
-use console_fixture::{self as fixture, Scenario, assert_shows};
-use console_ui::msg::Effect;
-use console_ui::text_width;
+use console_fixture as fixture;
+use console_fixture::{Scenario, assert_shows};
+use console_ui::messages::Effect;
+use console_ui::text::text_width;
 use ratatui::style::Modifier;
 use shared_cluster::change_request::ChangeRequest;
 

@@ -1,7 +1,8 @@
 //! The guided demo selects the node that it names, and goes on only when the event of a step has happened.
 
-use console_fixture::{self as fixture, IDS, Scenario, assert_hides, assert_shows, member, raft_state, t};
-use console_ui::msg::{DemoAction, DemoFault, Effect, FaultKind, Msg};
+use console_fixture as fixture;
+use console_fixture::{IDS, Scenario, assert_hides, assert_shows, member, raft_state, t};
+use console_ui::messages::{DemoAction, DemoFault, Effect, FaultKind, Msg};
 use shared_events::*;
 
 /// Plays the demo's cluster. The agent in use is srv-1.

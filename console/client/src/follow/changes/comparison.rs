@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use console_platform::clock;
-use console_ui::subjects::changes::state::{Origin, Report, Subject};
+use console_ui::messages::changes::{Origin, Report, Subject};
 use shared_api::changes::{Action, Change, Kind, RecentChanges, WINDOW_US};
 use shared_api::query::FILTERED_BY_ACLS;
 use shared_client::{Answer, Error};

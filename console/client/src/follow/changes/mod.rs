@@ -9,10 +9,10 @@ mod inventory;
 use std::convert::Infallible;
 use std::time::Duration;
 
-use console_ui::connection::ConnectionError;
-use console_ui::msg::{CatalogPurpose, CatalogWatch, KindId, Source};
-use console_ui::polled::Polled;
-use console_ui::subjects::changes::state::{Origin, Report};
+use console_ui::messages::changes::{Origin, Report};
+use console_ui::messages::connection::ConnectionError;
+use console_ui::messages::polled::Polled;
+use console_ui::messages::{CatalogPurpose, CatalogWatch, KindId, Source};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use shared_api::changes::RecentChanges;

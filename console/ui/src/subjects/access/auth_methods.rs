@@ -6,13 +6,14 @@ use shared_go::duration;
 use shared_i18n::t;
 
 use super::binding_rules::BINDING_RULES;
-use crate::kind::ObjectKind;
-use crate::kind::column::Column;
-use crate::kind::detail::{Detail, DetailRequest, Field};
-use crate::kind::json::JsonRequest;
-use crate::kind::resource::Resource;
-use crate::kind::writable::Writable;
-use crate::msg::KindId;
+use crate::messages::KindId;
+use crate::messages::field::Field;
+use crate::messages::json_request::JsonRequest;
+use crate::model::kind::ObjectKind;
+use crate::model::kind::column::Column;
+use crate::model::kind::detail::{Detail, DetailRequest};
+use crate::model::kind::resource::Resource;
+use crate::model::kind::writable::Writable;
 
 pub static AUTH_METHODS: ObjectKind = ObjectKind {
     detail_request: Some(DetailRequest {

@@ -5,14 +5,14 @@ use shared_api::login::BindingRule;
 use shared_i18n::t;
 
 use super::auth_methods::AUTH_METHODS;
-use crate::kind::ObjectKind;
-use crate::kind::column::Column;
-use crate::kind::detail::{Detail, Field};
-use crate::kind::resource::Resource;
-use crate::kind::verb::ListVerb;
-use crate::kind::writable::Writable;
-use crate::msg::KindId;
-use crate::msg::Screen;
+use crate::messages::field::Field;
+use crate::messages::{KindId, Screen};
+use crate::model::kind::ObjectKind;
+use crate::model::kind::column::Column;
+use crate::model::kind::detail::Detail;
+use crate::model::kind::resource::Resource;
+use crate::model::kind::verb::ListVerb;
+use crate::model::kind::writable::Writable;
 
 pub static BINDING_RULES: ObjectKind = ObjectKind {
     command: |_| Some(("acl binding-rule list", String::new())),

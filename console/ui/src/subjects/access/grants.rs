@@ -1,31 +1,19 @@
 //! The policies, roles and identities that a token or a role has.
 
-use serde::{Deserialize, Serialize};
 use shared_acl::{Template, is_identity_name};
 use shared_api::acl::{Link, NodeIdentity, PolicyStub, ServiceIdentity, TemplateVariables, TemplatedPolicy};
 use shared_i18n::t;
 
 use super::policies::POLICIES;
 use super::roles::{ROLES, RoleRow};
-use crate::kind::ObjectKind;
-use crate::kind::detail::Field;
+use crate::messages::field::Field;
+use crate::messages::token_draft::Grants;
 use crate::model::Model;
+use crate::model::kind::ObjectKind;
 
 #[derive(Debug, thiserror::Error)]
 #[error("{}", t!("{label} is not a policy, role, identity or template", label = .0))]
 pub(super) struct UnknownGrant(String);
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub(super) struct Grants {
-    policies: Option<Vec<Link>>,
-    roles: Option<Vec<Link>>,
-    service_identities: Option<Vec<ServiceIdentity>>,
-    node_identities: Option<Vec<NodeIdentity>>,
-    /// The templated policies. The field is optional, because Consul refuses it before 1.17.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    templated_policies: Option<Vec<TemplatedPolicy>>,
-}
 
 impl Grants {
     /// The labels of all grants: the policies, then the roles and identities. Each comes with the kind and the key of
@@ -101,7 +89,7 @@ impl Grants {
         self.all().any(|(label, _)| test(label.rsplit(':').next().unwrap_or(&label)))
     }
 
-    pub(super) fn fields(&self) -> impl Iterator<Item = Field> {
+    pub(crate) fn fields(&self) -> impl Iterator<Item = Field> {
         self.all()
             .map(|(label, target)| Field::new(t!("grants"), label).linked(target.map(|(kind, id)| kind.object(id))))
     }

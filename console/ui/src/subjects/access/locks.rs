@@ -10,14 +10,14 @@ use shared_api::session::Session;
 use shared_i18n::t;
 
 use super::sessions::SESSIONS;
-use crate::kind::ObjectKind;
-use crate::kind::column::Column;
-use crate::kind::detail::{Detail, Field};
-use crate::kind::json::JsonRequest;
-use crate::kind::resource::{self, Resource};
+use crate::messages::field::Field;
+use crate::messages::json_request::JsonRequest;
+use crate::messages::{KindId, Screen};
 use crate::model::Model;
-use crate::msg::KindId;
-use crate::msg::Screen;
+use crate::model::kind::ObjectKind;
+use crate::model::kind::column::Column;
+use crate::model::kind::detail::Detail;
+use crate::model::kind::resource::{self, Resource};
 use crate::subjects::keys::kind::key_ref;
 
 pub static LOCKS: ObjectKind =

@@ -11,10 +11,9 @@ pub mod sessions;
 pub mod tokens;
 pub(crate) mod view;
 
-use crate::kind::ObjectKind;
-use crate::kind::resource::Resource;
-use crate::msg::KindId;
-use crate::msg::Screen;
+use crate::messages::{KindId, Screen};
+use crate::model::kind::ObjectKind;
+use crate::model::kind::resource::Resource;
 
 /// The definition of a list on the Access screen.
 const fn definition<R: Resource>(id: KindId, words: fn() -> &'static str) -> ObjectKind {

@@ -4,15 +4,16 @@ use console_plan::document::ObjectType;
 use shared_api::acl::{Policy, PolicyStub};
 use shared_i18n::t;
 
-use crate::keymap::KeySet;
-use crate::kind::ObjectKind;
-use crate::kind::column::{Column, Value};
-use crate::kind::detail::{Detail, DetailRequest, FIELDS_MAX, Field};
-use crate::kind::json::JsonRequest;
-use crate::kind::resource::Resource;
-use crate::kind::verb::ListVerb;
-use crate::kind::writable::Writable;
-use crate::msg::KindId;
+use crate::messages::KindId;
+use crate::messages::field::{FIELDS_MAX, Field};
+use crate::messages::json_request::JsonRequest;
+use crate::model::kind::ObjectKind;
+use crate::model::kind::column::{Column, Value};
+use crate::model::kind::detail::{Detail, DetailRequest};
+use crate::model::kind::key_set::KeySet;
+use crate::model::kind::resource::Resource;
+use crate::model::kind::verb::ListVerb;
+use crate::model::kind::writable::Writable;
 
 pub static POLICIES: ObjectKind = ObjectKind {
     detail_request: Some(DetailRequest {

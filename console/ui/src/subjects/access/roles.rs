@@ -4,14 +4,15 @@ use console_plan::document::ObjectType;
 use serde::{Deserialize, Serialize};
 use shared_i18n::t;
 
-use super::grants::Grants;
-use crate::kind::ObjectKind;
-use crate::kind::column::Column;
-use crate::kind::detail::{Detail, Field};
-use crate::kind::resource::Resource;
-use crate::kind::verb::ListVerb;
-use crate::kind::writable::Writable;
-use crate::msg::KindId;
+use crate::messages::KindId;
+use crate::messages::field::Field;
+use crate::messages::token_draft::Grants;
+use crate::model::kind::ObjectKind;
+use crate::model::kind::column::Column;
+use crate::model::kind::detail::Detail;
+use crate::model::kind::resource::Resource;
+use crate::model::kind::verb::ListVerb;
+use crate::model::kind::writable::Writable;
 
 pub static ROLES: ObjectKind = ObjectKind {
     command: |_| Some(("acl role list", String::new())),
@@ -25,7 +26,7 @@ pub static ROLES: ObjectKind = ObjectKind {
 pub(super) struct RoleRow {
     #[serde(rename = "ID")]
     pub(super) id: String,
-    pub(super) name: String,
+    pub(crate) name: String,
     description: String,
     #[serde(flatten)]
     grants: Grants,

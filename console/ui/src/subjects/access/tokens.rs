@@ -8,17 +8,20 @@ use shared_i18n::t;
 use shared_time::WallTime;
 
 use super::auth_methods::AUTH_METHODS;
-use super::grants::Grants;
-use crate::keymap::KeySet;
-use crate::kind::ObjectKind;
-use crate::kind::column::{Column, Value};
-use crate::kind::detail::{Detail, Field};
-use crate::kind::json::JsonRequest;
-use crate::kind::resource::{ListResponse, Resource};
-use crate::kind::verb::ListVerb;
-use crate::kind::writable::{Named, Writable, short_id};
+use crate::messages::KindId;
+use crate::messages::field::Field;
+use crate::messages::json_request::JsonRequest;
+use crate::messages::list_response::ListResponse;
+use crate::messages::object::{Named, short_id};
+use crate::messages::token_draft::Grants;
 use crate::model::Model;
-use crate::msg::KindId;
+use crate::model::kind::ObjectKind;
+use crate::model::kind::column::{Column, Value};
+use crate::model::kind::detail::Detail;
+use crate::model::kind::key_set::KeySet;
+use crate::model::kind::resource::Resource;
+use crate::model::kind::verb::ListVerb;
+use crate::model::kind::writable::Writable;
 
 pub static TOKENS: ObjectKind = ObjectKind {
     actions: &[KeySet::Tokens],
@@ -123,15 +126,15 @@ pub fn mark_in_use(response: &mut ListResponse, accessor: &str) {
 pub(crate) struct TokenRow {
     #[serde(rename = "AccessorID")]
     pub(crate) accessor: String,
-    pub(super) name: String,
-    pub(super) description: String,
+    pub(crate) name: String,
+    pub(crate) description: String,
     #[serde(flatten)]
-    pub(super) grants: Grants,
+    pub(crate) grants: Grants,
     /// The auth method of the login that has created the token; empty for other tokens.
     pub(super) auth_method: String,
     expiration_time: Option<String>,
     create_time: String,
-    pub(super) local: bool,
+    pub(crate) local: bool,
     /// Whether the token has rules of its own, as tokens had before Consul 1.4.
     pub(super) legacy: bool,
     pub(super) modify_index: u64,
@@ -146,7 +149,7 @@ impl TokenRow {
     }
 
     /// The time from the token's creation to its expiry, in whole seconds.
-    pub(super) fn lifetime(&self) -> Option<Duration> {
+    pub(crate) fn lifetime(&self) -> Option<Duration> {
         let created_us = shared_go::time::parse(&self.create_time)?;
         let expires_us = shared_go::time::parse(self.expiration_time.as_deref()?)?;
         Some(Duration::from_secs(u64::try_from(expires_us - created_us).ok()?.div_ceil(1_000_000)))

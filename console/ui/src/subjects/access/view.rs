@@ -3,12 +3,12 @@
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 
-use crate::kind::ObjectKind;
+use crate::messages::Screen;
 use crate::model::Model;
+use crate::model::kind::ObjectKind;
 use crate::model::pane_heights::{self, Content};
-use crate::msg::Screen;
-use crate::theme::Part;
-use crate::view::Scene;
+use crate::model::scene::Scene;
+use crate::widget::theme::Part;
 use crate::widget::{line_right, piece, row};
 
 const WIDE_LISTS: usize = 2;

@@ -6,22 +6,23 @@ use shared_cluster::inquiry::{AnswerRow, Question, Subject};
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
 
-use super::state::Inquiry;
 use super::view;
-use crate::kind::ObjectKind;
-use crate::kind::column::Column;
-use crate::kind::detail::{Detail, Field};
-use crate::kind::lists::{self, Rows};
-use crate::kind::object::{ObjectRef, Scope};
-use crate::kind::pane::PaneSpec;
+use crate::cluster::inquiry::Inquiry;
+use crate::messages::field::Field;
+use crate::messages::object::ObjectRef;
+use crate::messages::{KindId, Screen};
 use crate::model::Model;
-use crate::model::table_state::TableState;
-use crate::msg::KindId;
-use crate::msg::Screen;
+use crate::model::kind::ObjectKind;
+use crate::model::kind::column::Column;
+use crate::model::kind::detail::Detail;
+use crate::model::kind::lists::{self, Rows};
+use crate::model::kind::object::Scope;
+use crate::model::kind::pane::PaneSpec;
 use crate::subjects::access::tokens::TOKENS;
 use crate::subjects::instances::kind::instance_ref;
 use crate::subjects::keys::kind::key_ref;
 use crate::subjects::members::kind::node_ref;
+use crate::table::table_state::TableState;
 
 pub static ANSWER: ObjectKind = ObjectKind {
     is_confidential: true,

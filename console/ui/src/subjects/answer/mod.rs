@@ -1,5 +1,4 @@
 //! The answer to an operator's question, such as `who-may` or `dns`: a summary, and rows that link to objects.
 
 pub mod kind;
-pub mod state;
 mod view;

@@ -8,10 +8,11 @@ use shared_text::format;
 
 use super::kind::ANSWER;
 use crate::model::Model;
-use crate::text_width;
-use crate::theme::Part;
-use crate::view::{Scene, list, placeholder};
+use crate::model::scene::Scene;
+use crate::panes::{list, placeholder};
+use crate::text::text_width;
 use crate::widget::panel::Panel;
+use crate::widget::theme::Part;
 use crate::widget::{line, piece, row};
 
 /// The columns that hold no text of the summary: borders, margins and a glyph.

@@ -10,21 +10,22 @@ use shared_cluster::mark::Mark;
 use shared_cluster::wording;
 use shared_i18n::t;
 
-use crate::actions::target;
-use crate::keymap::KeySet;
-use crate::kind::column::{Column, Value};
-use crate::kind::detail::{Detail, Field};
-use crate::kind::json::JsonRequest;
-use crate::kind::object::{Location, ObjectRef};
-use crate::kind::resource::{self, Resource};
-use crate::kind::verb::ListVerb;
-use crate::kind::writable::Writable;
-use crate::kind::{ObjectKind, Open};
+use crate::messages::field::Field;
+use crate::messages::json_request::JsonRequest;
+use crate::messages::object::ObjectRef;
+use crate::messages::{KindId, Screen};
 use crate::model::Model;
-use crate::msg::KindId;
-use crate::msg::Screen;
+use crate::model::kind::column::{Column, Value};
+use crate::model::kind::detail::Detail;
+use crate::model::kind::key_set::KeySet;
+use crate::model::kind::object::Location;
+use crate::model::kind::resource::{self, Resource};
+use crate::model::kind::verb::ListVerb;
+use crate::model::kind::writable::Writable;
+use crate::model::kind::{ObjectKind, Open};
+use crate::panes::navigation;
 use crate::subjects::instances::kind::{instance_json, instance_ref, metadata};
-use crate::update::navigation;
+use crate::subjects::target;
 
 pub static ALL_INSTANCES: ObjectKind = ObjectKind {
     actions: &[KeySet::Maintenance, KeySet::Instances, KeySet::CatalogNodes],

@@ -6,15 +6,15 @@ use console_plan::document::{Fields, ObjectType, intention_side, text_of};
 use serde::{Deserialize, Serialize};
 use shared_i18n::t;
 
-use crate::kind::ObjectKind;
-use crate::kind::column::{Column, Value};
-use crate::kind::detail::{Detail, Field};
-use crate::kind::json::JsonRequest;
-use crate::kind::resource::{self, Resource};
-use crate::kind::verb::ListVerb;
-use crate::kind::writable::Writable;
-use crate::msg::KindId;
-use crate::msg::Screen;
+use crate::messages::field::Field;
+use crate::messages::json_request::JsonRequest;
+use crate::messages::{KindId, Screen};
+use crate::model::kind::ObjectKind;
+use crate::model::kind::column::{Column, Value};
+use crate::model::kind::detail::Detail;
+use crate::model::kind::resource::{self, Resource};
+use crate::model::kind::verb::ListVerb;
+use crate::model::kind::writable::Writable;
 use crate::subjects::services::kind::SERVICES;
 
 const IDENTITY: [&str; 7] = [

@@ -3,16 +3,15 @@
 use shared_api::changes::{Change, ChangeKey};
 use shared_i18n::t;
 
-use super::entry::{action_word, authors, kind_word, label};
-use crate::kind::ObjectKind;
-use crate::kind::column::{Column, Heading, Value};
-use crate::kind::lists::Rows;
-use crate::kind::verb::ListVerb;
+use crate::cluster::change_entry::{action_word, authors, kind_word, label};
+use crate::messages::{KindId, Screen, Source};
 use crate::model::Model;
-use crate::model::table_state::TableState;
-use crate::msg::KindId;
-use crate::msg::{Screen, Source};
+use crate::model::kind::ObjectKind;
+use crate::model::kind::column::{Column, Heading, Value};
+use crate::model::kind::lists::Rows;
+use crate::model::kind::verb::ListVerb;
 use crate::subjects::events::kind::EVENTS;
+use crate::table::table_state::TableState;
 
 pub static CHANGES: ObjectKind = ObjectKind {
     sources: &[Source::List(KindId::Changes)],

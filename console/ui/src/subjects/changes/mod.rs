@@ -4,4 +4,3 @@
 pub(crate) mod entry;
 pub mod kind;
 pub(crate) mod notes;
-pub mod state;

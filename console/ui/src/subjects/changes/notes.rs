@@ -3,10 +3,9 @@
 use shared_i18n::t;
 use shared_text::format;
 
-use super::state::{Origin, Report, Subject};
+use crate::messages::changes::{Origin, Report, Subject};
+use crate::messages::{KindId, Source};
 use crate::model::Model;
-use crate::msg::KindId;
-use crate::msg::Source;
 
 pub(crate) fn notes(model: &Model) -> Vec<String> {
     let mut notes = Vec::new();

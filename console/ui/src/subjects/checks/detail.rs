@@ -5,15 +5,16 @@ use shared_cluster::wording;
 use shared_i18n::t;
 use shared_text::format;
 
-use super::check_history::cells;
 use super::kind::CHECKS;
-use super::state::{Check, CheckDefinition};
-use crate::kind::detail::{Detail, DetailRequest, Field, age_text};
-use crate::lookup::Lookup;
+use crate::messages::KindId;
+use crate::messages::check::{Check, CheckDefinition};
+use crate::messages::check_history::cells;
+use crate::messages::field::Field;
+use crate::messages::instance::InstanceCheck;
+use crate::messages::lookup::Lookup;
 use crate::model::Model;
-use crate::msg::KindId;
+use crate::model::kind::detail::{Detail, DetailRequest, age_text};
 use crate::subjects::instances::kind::instance_ref;
-use crate::subjects::instances::state::InstanceCheck;
 use crate::subjects::members::kind::node_ref;
 
 /// How many lines of a check's output are shown in the details of another object, such as its instance.

@@ -5,21 +5,20 @@ use shared_cluster::mark::Mark;
 use shared_cluster::wording;
 use shared_i18n::t;
 
-use super::state::{Check, CheckKey};
-use crate::connection::Listing;
-use crate::keymap::KeySet;
-use crate::kind::ObjectKind;
-use crate::kind::column::{Column, Value};
-use crate::kind::json::JsonRequest;
-use crate::kind::lists::Rows;
-use crate::kind::object::Location;
-use crate::kind::pane::PaneSpec;
+use crate::messages::check::{Check, CheckKey};
+use crate::messages::connection::Listing;
+use crate::messages::json_request::JsonRequest;
+use crate::messages::{KindId, Screen, Source};
 use crate::model::Model;
-use crate::model::table_state::TableState;
-use crate::msg::KindId;
-use crate::msg::{Screen, Source};
+use crate::model::kind::ObjectKind;
+use crate::model::kind::column::{Column, Value};
+use crate::model::kind::key_set::KeySet;
+use crate::model::kind::lists::Rows;
+use crate::model::kind::object::Location;
+use crate::model::kind::pane::PaneSpec;
+use crate::panes::navigation;
 use crate::subjects::services::{self, layout};
-use crate::update::navigation;
+use crate::table::table_state::TableState;
 
 pub static CHECKS: ObjectKind = ObjectKind {
     sources: &[Source::Checks],

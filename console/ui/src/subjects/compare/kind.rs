@@ -2,17 +2,16 @@
 
 use shared_i18n::t;
 
-use super::state::View;
 use super::view;
-use crate::keymap::KeySet;
-use crate::kind::ObjectKind;
-use crate::kind::object::Location;
-use crate::kind::pane::PaneSpec;
+use crate::cluster::compare::View;
+use crate::messages::{KindId, Screen};
 use crate::model::Model;
-use crate::model::list::scrolled;
-use crate::msg::KindId;
-use crate::msg::Screen;
-use crate::update::navigation;
+use crate::model::kind::ObjectKind;
+use crate::model::kind::key_set::KeySet;
+use crate::model::kind::object::Location;
+use crate::model::kind::pane::PaneSpec;
+use crate::panes::navigation;
+use crate::table::list::scrolled;
 
 const FIELDS: &[&str] =
     &["node", "datacenter", "role", "leader", "term", "commit", "last_log", "catalog_index", "members_alive"];

@@ -11,10 +11,11 @@ use shared_i18n::t;
 use shared_text::format;
 
 use super::kind::COMPARE;
-use super::state::{Finding, View};
-use crate::theme::Part;
-use crate::view::{Scene, placeholder};
+use crate::cluster::compare::{Finding, View};
+use crate::model::scene::Scene;
+use crate::panes::placeholder;
 use crate::widget::panel::Panel;
+use crate::widget::theme::Part;
 use crate::widget::{Piece, line, piece, put, row};
 
 /// The width of the labels at the start of a line. `MARK_WIDTH` is that of the mark at its end.

@@ -6,20 +6,20 @@ use shared_events::Pool;
 use shared_i18n::t;
 
 use super::{update, view};
-use crate::kind::column::Column;
-use crate::kind::detail::{Detail, Field};
-use crate::kind::lists::Rows;
-use crate::kind::object::ObjectRef;
-use crate::kind::pane::PaneSpec;
-use crate::kind::{ObjectKind, Open};
+use crate::messages::field::Field;
+use crate::messages::object::ObjectRef;
+use crate::messages::{KindId, Screen};
 use crate::model::Model;
-use crate::model::table_state::TableState;
-use crate::msg::KindId;
-use crate::msg::Screen;
+use crate::model::kind::column::Column;
+use crate::model::kind::detail::Detail;
+use crate::model::kind::lists::Rows;
+use crate::model::kind::pane::PaneSpec;
+use crate::model::kind::{ObjectKind, Open};
+use crate::panes::navigation;
 use crate::subjects::keys::kind::key_ref;
 use crate::subjects::members::kind::MEMBERS;
 use crate::subjects::services::kind::SERVICES;
-use crate::update::navigation;
+use crate::table::table_state::TableState;
 
 pub static FINDINGS: ObjectKind = ObjectKind {
     list: Some(&FindingRows),

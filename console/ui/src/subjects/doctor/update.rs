@@ -4,10 +4,10 @@ use shared_cluster::health::Health;
 use shared_cluster::mark::Mark;
 use shared_time::WallTime;
 
-use super::state::{ClusterSummary, Diagnosis};
+use crate::cluster::Cluster;
+use crate::cluster::doctor::ClusterSummary;
+use crate::messages::{Diagnosis, Effect, Screen};
 use crate::model::Model;
-use crate::model::cluster::Cluster;
-use crate::msg::{Effect, Screen};
 
 /// Opening the screen repeats an examination that is older than this. No examination runs unasked, since it queries all
 /// members.

@@ -7,12 +7,15 @@ use shared_i18n::t;
 use shared_text::format;
 
 use super::kind::FINDINGS;
-use super::state::Diagnosis;
-use crate::kind::detail::Field;
-use crate::text_width;
-use crate::theme::Part;
-use crate::view::{Scene, list, placeholder};
+use crate::cluster::doctor::Doctor;
+use crate::messages::Diagnosis;
+use crate::messages::field::Field;
+use crate::model::pane_heights::EMPTY_HEIGHT;
+use crate::model::scene::Scene;
+use crate::panes::{list, placeholder};
+use crate::text::text_width;
 use crate::widget::panel::Panel;
+use crate::widget::theme::Part;
 use crate::widget::{Piece, line, piece, row};
 
 const LABEL_WIDTH: usize = 10;
@@ -98,5 +101,17 @@ fn text_panel(scene: Scene<'_>, title: &str, lines: &[[Piece<'_>; 2]], area: Rec
     let inner = Panel { title, note: Vec::new(), hint, focused: false }.draw(scene.theme, area, buf);
     for (at, pieces) in (0..inner.height).zip(lines) {
         line(buf, row(inner, at), pieces, scene.ellipsis());
+    }
+}
+
+impl Doctor {
+    /// Height of the list, which leaves at least half of the body to the selected finding.
+    pub fn list_height(&self, body: u16) -> u16 {
+        if self.findings().is_empty() {
+            return EMPTY_HEIGHT;
+        }
+        // The list needs four lines beside its rows: two borders, the header and the filter.
+        let wanted = u16::try_from(self.findings().len() + 4).unwrap_or(u16::MAX);
+        wanted.min(body * 2 / 5).max(5)
     }
 }

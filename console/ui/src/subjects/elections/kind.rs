@@ -7,19 +7,19 @@ use shared_cluster::wording::{self, election_text};
 use shared_i18n::t;
 use shared_text::format;
 
-use crate::kind::ObjectKind;
-use crate::kind::column::{Column, Value};
-use crate::kind::detail::{Detail, Field};
-use crate::kind::lists::Rows;
-use crate::kind::pane::PaneSpec;
-use crate::kind::verb::{ListVerb, PastRows};
+use crate::messages::field::Field;
+use crate::messages::{KindId, Screen};
 use crate::model::Model;
-use crate::model::panes::Layout;
-use crate::model::table_state::TableState;
-use crate::msg::KindId;
-use crate::msg::Screen;
+use crate::model::kind::ObjectKind;
+use crate::model::kind::column::{Column, Value};
+use crate::model::kind::detail::Detail;
+use crate::model::kind::lists::Rows;
+use crate::model::kind::pane::PaneSpec;
+use crate::model::kind::verb::{ListVerb, PastRows};
+use crate::model::pane_layout::Layout;
 use crate::subjects::members::kind::MEMBERS;
 use crate::subjects::raft;
+use crate::table::table_state::TableState;
 
 /// The most voters that get a column of their own.
 const VOTER_COLUMNS_MAX: usize = 7;

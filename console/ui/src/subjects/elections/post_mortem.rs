@@ -6,10 +6,10 @@ use shared_i18n::t;
 use shared_text::format;
 use shared_time::WallTime;
 
-use crate::connection::AgentKind;
-use crate::kind::lists::{self, List};
+use crate::cluster::event_log::Kind;
+use crate::messages::connection::AgentKind;
 use crate::model::Model;
-use crate::subjects::events::state::Kind;
+use crate::model::kind::lists::{self, List};
 
 /// The report includes events from this long before the first failed attempt.
 const BEFORE_US: i64 = 30_000_000;

@@ -9,25 +9,26 @@ use shared_events::Level;
 use shared_i18n::t;
 use shared_time::WallTime;
 
-use super::state::{Entry, EventLog, Kind, Kinds, level_word};
 use super::view;
-use crate::keymap::KeySet;
-use crate::kind::column::{Column, Heading, SortKey, Value};
-use crate::kind::detail::{Detail, Field};
-use crate::kind::lists::List;
-use crate::kind::object::RowId;
-use crate::kind::pane::PaneSpec;
-use crate::kind::verb::{ListVerb, PastRows};
-use crate::kind::{ObjectKind, Open};
+use crate::cluster;
+use crate::cluster::event_log::{Entry, EventLog, Kind, Kinds, level_word};
+use crate::messages::field::Field;
+use crate::messages::object::RowId;
+use crate::messages::{Effect, KindId, Motion, Screen};
 use crate::model::Model;
-use crate::model::list::SelectionMode;
-use crate::model::table_state::TableSettings;
-use crate::msg::KindId;
-use crate::msg::{Effect, Motion, Screen};
+use crate::model::kind::column::{Column, Heading, SortKey, Value};
+use crate::model::kind::detail::Detail;
+use crate::model::kind::key_set::KeySet;
+use crate::model::kind::lists::List;
+use crate::model::kind::pane::PaneSpec;
+use crate::model::kind::verb::{ListVerb, PastRows};
+use crate::model::kind::{ObjectKind, Open};
+use crate::panes::navigation;
 use crate::subjects::changes::entry as change_entry;
 use crate::subjects::changes::notes::notes;
 use crate::subjects::elections::kind::election_detail;
-use crate::update::navigation;
+use crate::table::list::SelectionMode;
+use crate::table::table_state::TableSettings;
 
 /// The event log's row of an election is at most this long before or after the election itself, since it may be dated
 /// by the clock of another server.
@@ -83,7 +84,7 @@ pub(crate) fn show_changes(model: &mut Model) {
 
 /// The rows of a list that shows a log: either the event log, or the live log of one node.
 pub struct LogRows {
-    pub(super) log: fn(&Model) -> &EventLog,
+    pub(crate) log: fn(&Model) -> &EventLog,
     pub(super) log_mut: fn(&mut Model) -> &mut EventLog,
     pub(super) columns: &'static [Column<Entry>],
 }
@@ -134,20 +135,21 @@ const COLUMNS: &[Column<Entry>] = &[
     LEVEL.optional().rank(2),
     TEXT,
     REPETITIONS,
-    Column::<Entry>::new("AUTHOR", &["author"], (6, 28), |_, row| of_change(row, change_entry::authors)).optional(),
+    Column::<Entry>::new("AUTHOR", &["author"], (6, 28), |_, row| of_change(row, cluster::change_entry::authors))
+        .optional(),
     Column::<Entry>::new("ACTION", &["action"], (7, 12), |_, row| {
-        of_change(row, |change| Some(change_entry::action_word(change).to_owned()))
+        of_change(row, |change| Some(cluster::change_entry::action_word(change).to_owned()))
     })
     .optional(),
     Column::<Entry>::new("NAME", &["name", "object", "id"], (8, 36), |_, row| {
-        of_change(row, |change| Some(change_entry::label(&change.object)))
+        of_change(row, |change| Some(cluster::change_entry::label(&change.object)))
     })
     .optional(),
 ];
 
 /// The text of an entry, with the author of its change unless the entry is from that author.
 fn text(entry: &Entry) -> Cow<'_, str> {
-    match change_entry::unnamed_author(entry) {
+    match cluster::change_entry::unnamed_author(entry) {
         Some(author) => t!("{text}, by {author}", text = entry.text, author).into(),
         None => Cow::Borrowed(&entry.text),
     }

@@ -8,17 +8,17 @@ use shared_i18n::t;
 use shared_text::format;
 
 use super::kind::{EVENTS, kind_word};
-use super::state::{ENTRIES_MAX, Entry, EventLog, Kind, Kinds, level_word};
-use crate::connection::AgentKind;
-use crate::model::panes::Layout;
+use crate::cluster::event_log::{ENTRIES_MAX, Entry, EventLog, Kind, Kinds, level_word};
+use crate::messages::connection::AgentKind;
+use crate::model::pane_layout::Layout;
+use crate::model::scene::Scene;
+use crate::panes::{filter_line, list, placeholder, short_names};
 use crate::subjects::changes::notes::notes;
 use crate::subjects::overview::kind::RECENT_EVENTS;
-use crate::subjects::raft::short_names;
-use crate::theme::Part;
-use crate::view::{Scene, filter_line, labels, list, placeholder};
 use crate::widget::panel::Panel;
 use crate::widget::table::{Cell, Column, Table};
-use crate::widget::{Piece, line, piece, row};
+use crate::widget::theme::Part;
+use crate::widget::{Piece, labels, line, piece, row};
 
 pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let model = scene.model;

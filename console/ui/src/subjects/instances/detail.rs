@@ -6,10 +6,11 @@ use shared_i18n::t;
 use shared_text::format;
 
 use super::kind::{INSTANCES, mark};
-use super::state::{Instance, InstanceCheck};
-use crate::kind::detail::{Detail, Field};
-use crate::kind::object::ObjectRef;
+use crate::messages::field::Field;
+use crate::messages::instance::{Instance, InstanceCheck};
+use crate::messages::object::ObjectRef;
 use crate::model::Model;
+use crate::model::kind::detail::Detail;
 use crate::subjects::answer::kind::question_field;
 use crate::subjects::checks;
 use crate::subjects::members::kind::node_ref;

@@ -12,29 +12,28 @@ use shared_events::{MemberStatus, Pool};
 use shared_i18n::t;
 
 use super::detail;
-use super::state::Instance;
-use crate::actions::target;
-use crate::connection::{AgentKind, Listing};
-use crate::keymap::KeySet;
-use crate::kind::ObjectKind;
-use crate::kind::column::{Column, Value};
-use crate::kind::json::JsonRequest;
-use crate::kind::lists::{self, Rows};
-use crate::kind::object::{Location, ObjectRef, Scope};
-use crate::kind::pane::PaneSpec;
-use crate::kind::writable::Writable;
-use crate::lookup::Lookup;
-use crate::model::list::SelectionMode;
-use crate::model::panes::Layout;
-use crate::model::table_state::TableState;
+use crate::messages::check_history::{CELLS, cells};
+use crate::messages::connection::{AgentKind, Listing};
+use crate::messages::instance::{Instance, InstanceKey};
+use crate::messages::json_request::JsonRequest;
+use crate::messages::lookup::Lookup;
+use crate::messages::node_agent::{NodeAgent, Purpose};
+use crate::messages::object::ObjectRef;
+use crate::messages::{KindId, Screen, Source};
+use crate::model::kind::ObjectKind;
+use crate::model::kind::column::{Column, Value};
+use crate::model::kind::key_set::KeySet;
+use crate::model::kind::lists::{self, Rows};
+use crate::model::kind::object::{Location, Scope};
+use crate::model::kind::pane::PaneSpec;
+use crate::model::kind::writable::Writable;
+use crate::model::pane_layout::Layout;
 use crate::model::{Model, Recording};
-use crate::msg::KindId;
-use crate::msg::{Screen, Source};
-use crate::node_agent::{NodeAgent, Purpose};
-use crate::subjects::checks::check_history::{CELLS, cells};
-use crate::subjects::services::state::InstanceKey;
+use crate::panes::navigation;
 use crate::subjects::services::{self, layout};
-use crate::update::navigation;
+use crate::subjects::target;
+use crate::table::list::SelectionMode;
+use crate::table::table_state::TableState;
 
 pub static INSTANCES: ObjectKind = ObjectKind {
     sources: &[Source::Instances],
@@ -221,15 +220,6 @@ pub fn mark(instance: &Instance) -> Mark {
 
 pub(crate) fn instance_ref(service: &str, node: &str, id: &str) -> ObjectRef {
     ObjectRef { scope: service.to_owned(), ..INSTANCES.object((node, id)) }
-}
-
-/// The health of the instance that a link leads to; `None` for an object of another kind.
-pub(crate) fn health(model: &Model, object: &ObjectRef) -> Option<Mark> {
-    if object.kind != KindId::Instances || !model.cluster.checks.known {
-        return None;
-    }
-    let (node, id): InstanceKey = object.id.as_ref()?.key()?;
-    Some(wording::health_mark(model.cluster.checks.of_instance(&node, &id)))
 }
 
 pub(crate) fn instance_json(service: &str, node: &str, id: &str) -> JsonRequest {

@@ -3,5 +3,4 @@
 pub mod actions;
 mod detail;
 pub mod kind;
-pub mod state;
 pub(crate) mod view;

@@ -11,15 +11,16 @@ use shared_text::format;
 
 use super::detail;
 use super::kind::INSTANCES;
-use super::state::{Instance, InstanceCheck};
 use crate::keymap::TABLE;
-use crate::msg::Source;
+use crate::messages::Source;
+use crate::messages::instance::{Instance, InstanceCheck};
+use crate::model::scene::Scene;
+use crate::panes::{list, placeholder};
 use crate::subjects::checks::detail::policy;
 use crate::subjects::services::layout;
-use crate::text_width;
-use crate::theme::Part;
-use crate::view::{Scene, list, placeholder};
+use crate::text::text_width;
 use crate::widget::panel::Panel;
+use crate::widget::theme::Part;
 use crate::widget::{line, piece, row};
 
 const LABEL_WIDTH: usize = 8;

@@ -3,8 +3,9 @@
 use shared_cluster::inquiry::Question;
 use shared_i18n::t;
 
-use crate::kind::detail::{Detail, Field};
+use crate::messages::field::Field;
 use crate::model::Model;
+use crate::model::kind::detail::Detail;
 use crate::subjects::access::sessions::SESSIONS;
 use crate::subjects::answer::kind::question_field;
 

@@ -5,22 +5,22 @@ use shared_i18n::t;
 use shared_values::secret::Hidden;
 
 use super::{detail, layout, secret, view};
-use crate::connection::Listing;
-use crate::keymap::KeySet;
-use crate::kind::column::Column;
-use crate::kind::json::JsonRequest;
-use crate::kind::lists::Rows;
-use crate::kind::object::{ObjectRef, Scope};
-use crate::kind::pane::PaneSpec;
-use crate::kind::{ObjectKind, Open};
+use crate::messages::connection::Listing;
+use crate::messages::json_request::JsonRequest;
+use crate::messages::object::ObjectRef;
+use crate::messages::{KindId, Screen, Source};
 use crate::model::Model;
 use crate::model::export::Sheet;
-use crate::model::list::scrolled;
-use crate::model::panes::Layout;
-use crate::model::table_state::TableState;
-use crate::msg::KindId;
-use crate::msg::{Screen, Source};
-use crate::update::navigation;
+use crate::model::kind::column::Column;
+use crate::model::kind::key_set::KeySet;
+use crate::model::kind::lists::Rows;
+use crate::model::kind::object::Scope;
+use crate::model::kind::pane::PaneSpec;
+use crate::model::kind::{ObjectKind, Open};
+use crate::model::pane_layout::Layout;
+use crate::panes::navigation;
+use crate::table::list::scrolled;
+use crate::table::table_state::TableState;
 
 pub static KEYS: ObjectKind = ObjectKind {
     sources: &[Source::Keys],

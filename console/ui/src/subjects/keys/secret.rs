@@ -4,15 +4,10 @@ use shared_cluster::operation::OperationKind;
 use shared_i18n::t;
 use shared_values::secret::Hidden;
 
-use super::state::Draft;
+use crate::cluster::keys::Draft;
+use crate::messages::Screen;
 use crate::model::Model;
-use crate::msg::Screen;
-use crate::update::dialog;
-
-/// The text in place of a hidden value or line.
-pub(crate) fn cover() -> &'static str {
-    t!("hidden, since it may be a secret: u reveals it")
-}
+use crate::panes::status;
 
 /// The part of the value on screen that is hidden now.
 pub(crate) fn hidden(model: &Model) -> Hidden {
@@ -31,7 +26,7 @@ pub(crate) fn draft_in_dialog(model: &Model) -> Option<&Draft> {
 pub(crate) fn toggle(model: &mut Model) {
     let secret = on_screen(model).filter(|(_, hidden)| *hidden != Hidden::Nothing);
     let Some(key) = secret.map(|(key, _)| key.to_owned()) else {
-        dialog::reject(model, t!("no value is hidden here").to_owned());
+        status::reject(model, t!("no value is hidden here").to_owned());
         return;
     };
     let keys = &mut model.cluster.private.keys;

@@ -7,12 +7,13 @@ use shared_text::format;
 
 use super::kind::{KEYS, VALUE};
 use super::layout;
-use super::state::NAMES_MAX;
-use crate::model::panes::Layout;
-use crate::msg::Source;
-use crate::theme::Part;
-use crate::view::{Scene, filter_line, list, placeholder};
+use crate::cluster::keys::NAMES_MAX;
+use crate::messages::Source;
+use crate::model::pane_layout::Layout;
+use crate::model::scene::Scene;
+use crate::panes::{filter_line, list, placeholder};
 use crate::widget::panel::Panel;
+use crate::widget::theme::Part;
 use crate::widget::{line, piece, row};
 
 pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {

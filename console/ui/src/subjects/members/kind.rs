@@ -12,22 +12,22 @@ use shared_events::{MemberStatus, Pool};
 use shared_i18n::{fill, t};
 
 use super::detail::{CATALOG_NODE, member_detail, node_lookup};
-use super::state::{Member, Suspicion};
 use super::view;
-use crate::connection::Listing;
-use crate::keymap::KeySet;
-use crate::kind::ObjectKind;
-use crate::kind::column::{Column, Value};
-use crate::kind::json::JsonRequest;
-use crate::kind::lists::Rows;
-use crate::kind::object::{Location, ObjectRef, Scope};
-use crate::kind::pane::PaneSpec;
-use crate::kind::verb::ListVerb;
+use crate::cluster::member::{Member, Suspicion};
+use crate::messages::connection::Listing;
+use crate::messages::json_request::JsonRequest;
+use crate::messages::object::ObjectRef;
+use crate::messages::{KindId, Screen, Source};
 use crate::model::Model;
-use crate::model::table_state::TableState;
-use crate::msg::KindId;
-use crate::msg::{Screen, Source};
+use crate::model::kind::ObjectKind;
+use crate::model::kind::column::{Column, Value};
+use crate::model::kind::key_set::KeySet;
+use crate::model::kind::lists::Rows;
+use crate::model::kind::object::{Location, Scope};
+use crate::model::kind::pane::PaneSpec;
+use crate::model::kind::verb::ListVerb;
 use crate::subjects::catalog::nodes::CATALOG_NODES;
+use crate::table::table_state::TableState;
 
 pub static MEMBERS: ObjectKind = ObjectKind {
     sources: &[Source::Members, Source::Coordinates, Source::Registrations],

@@ -7,9 +7,10 @@ use shared_events::{MemberStatus, Pool};
 use shared_i18n::t;
 
 use super::kind::MEMBERS;
-use crate::theme::Part;
-use crate::view::{Scene, filter_line, list, placeholder};
+use crate::model::scene::Scene;
+use crate::panes::{filter_line, list, placeholder};
 use crate::widget::panel::Panel;
+use crate::widget::theme::Part;
 use crate::widget::{Piece, piece, row};
 
 pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {

@@ -3,13 +3,13 @@
 use shared_i18n::t;
 use shared_time::WallTime;
 
-use super::state::{CHARTS, Chart, Sample};
 use super::view;
-use crate::kind::ObjectKind;
-use crate::kind::pane::PaneSpec;
-use crate::kind::verb::ListVerb;
-use crate::msg::KindId;
-use crate::msg::{Screen, Source};
+use crate::cluster::metrics::{CHARTS, Chart};
+use crate::messages::polled::Sample;
+use crate::messages::{KindId, Screen, Source};
+use crate::model::kind::ObjectKind;
+use crate::model::kind::pane::PaneSpec;
+use crate::model::kind::verb::ListVerb;
 
 const FIELDS: [&str; CHARTS.len() + 2] = {
     let mut names = ["node"; CHARTS.len() + 2];

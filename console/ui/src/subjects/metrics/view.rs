@@ -9,13 +9,14 @@ use shared_i18n::t;
 use shared_text::format;
 use shared_time::WallTime;
 
-use super::state::{CHARTS, Chart, Measurer};
+use crate::cluster::member::Member;
+use crate::cluster::metrics::{CHARTS, Chart, Measurer};
+use crate::messages::Source;
 use crate::model::Model;
-use crate::msg::Source;
-use crate::subjects::members::state::Member;
-use crate::theme::Part;
-use crate::view::{Scene, placeholder};
+use crate::model::scene::Scene;
+use crate::panes::placeholder;
 use crate::widget::panel::Panel;
+use crate::widget::theme::Part;
 use crate::widget::{chart, line, piece, put, row};
 
 /// Below this height of the body, the charts are arranged in three columns instead of two, so that each chart gets more
@@ -112,8 +113,11 @@ fn panel(scene: Scene<'_>, chart: &Chart, hue: usize, area: Rect, buf: &mut Buff
         let label = format!("{} {} ", theme.glyph(Mark::Candidate), t!("term {term}", term = election.term));
         // If the label would overlap the time or a newer label, draw only its glyph, so that the term is never cut.
         let room = end.saturating_sub(x);
-        let label =
-            if crate::text_width::of(&label) <= usize::from(room) { &label } else { theme.glyph(Mark::Candidate) };
+        let label = if crate::text::text_width::of(&label) <= usize::from(room) {
+            &label
+        } else {
+            theme.glyph(Mark::Candidate)
+        };
         if x >= free {
             put(buf, (x, y), room, label, style, "");
             end = x;

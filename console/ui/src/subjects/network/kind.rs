@@ -4,13 +4,12 @@ use shared_events::Pool;
 use shared_i18n::t;
 
 use super::{layout, view};
-use crate::keymap::KeySet;
-use crate::kind::ObjectKind;
-use crate::kind::object::Location;
-use crate::kind::pane::PaneSpec;
+use crate::messages::{KindId, Screen};
 use crate::model::Model;
-use crate::msg::KindId;
-use crate::msg::Screen;
+use crate::model::kind::ObjectKind;
+use crate::model::kind::key_set::KeySet;
+use crate::model::kind::object::Location;
+use crate::model::kind::pane::PaneSpec;
 use crate::subjects::members::detail::{member_detail, node_lookup};
 
 /// The most pairs of nodes that are exported. A cluster of thousands of nodes has millions.

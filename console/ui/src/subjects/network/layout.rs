@@ -3,7 +3,7 @@
 use super::kind::ROUND_TRIPS;
 use crate::model::Model;
 use crate::model::pane_heights::{self, Content};
-use crate::model::panes::bounded;
+use crate::model::pane_layout::bounded;
 use crate::subjects::compare::kind::COMPARE;
 
 /// Heights of the panes of the Network screen. A pane of height 0 is not drawn; the focused one always is.

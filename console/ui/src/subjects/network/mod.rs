@@ -2,5 +2,4 @@
 
 pub mod kind;
 pub mod layout;
-pub mod state;
 pub(crate) mod view;

@@ -11,15 +11,15 @@ use shared_text::format;
 
 use super::kind::{ROUND_TRIPS, SUSPICIONS};
 use super::layout;
-use super::state::Network;
-use crate::msg::Source;
+use crate::cluster::network::Network;
+use crate::messages::Source;
+use crate::model::scene::Scene;
+use crate::panes::{placeholder, short_names};
 use crate::subjects::compare;
-use crate::subjects::raft::short_names;
-use crate::theme::Part;
-use crate::view::{Scene, labels, placeholder};
 use crate::widget::panel::Panel;
 use crate::widget::table::{Cell, Column, Table};
-use crate::widget::{Piece, line, piece, row};
+use crate::widget::theme::Part;
+use crate::widget::{Piece, labels, line, piece, row};
 
 /// A round trip is marked as far if it is this many times the median.
 const FAR: u64 = 3;

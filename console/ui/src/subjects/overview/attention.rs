@@ -10,32 +10,10 @@ use shared_diagnosis::{AgentFacts, CheckReport, FINDINGS_MAX, Facts, Instances, 
 use shared_events::Pool;
 use shared_i18n::t;
 
-use super::focus::Lead;
-use crate::connection::AgentKind;
+use crate::cluster::services::Service;
+use crate::messages::connection::AgentKind;
+use crate::messages::{PollError, Source};
 use crate::model::Model;
-use crate::model::table_state::TableState;
-use crate::msg::{PollError, Source};
-use crate::subjects::services::state::Service;
-
-/// The identity of a problem: category, subject, member and an ordinal, since a service can fail on several nodes and
-/// in several checks.
-pub type ConcernKey = (String, String, Option<String>, usize);
-
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Attention {
-    pub rows: Vec<Concern>,
-    /// The second in which the rows were gathered; `None` if they are outdated. They are cached because gathering reads
-    /// all members and checks.
-    pub gathered_in: Option<i64>,
-    pub lead: Lead,
-    pub table: TableState<ConcernKey>,
-}
-
-impl Attention {
-    pub fn selected(&self) -> Option<&Concern> {
-        self.rows.get(self.table.selected()?)
-    }
-}
 
 /// All problems, the same ones at every size of the terminal.
 pub fn gather(model: &Model) -> Vec<Concern> {

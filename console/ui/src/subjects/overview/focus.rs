@@ -3,21 +3,10 @@
 use shared_cluster::mark::Mark;
 use shared_diagnosis::attention::is_calm;
 
+use crate::cluster::attention::Lead;
+use crate::messages::{Action, Screen};
 use crate::model::Model;
-use crate::msg::KindId;
-use crate::msg::{Action, Screen};
-
-/// The subject that comes first on the Overview.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Lead {
-    /// The servers come first, because Raft is not healthy or its state is unknown.
-    #[default]
-    Raft,
-    /// Raft is healthy, and there are problems, which have the focus.
-    Problems,
-    /// Raft is healthy, and the list of problems is empty or has only advice.
-    Nothing,
-}
+use crate::model::pane_layout::are_servers_chosen;
 
 pub(crate) fn lead(model: &Model) -> Lead {
     let cluster = &model.cluster;
@@ -29,11 +18,6 @@ pub(crate) fn lead(model: &Model) -> Lead {
     } else {
         Lead::Nothing
     }
-}
-
-/// Whether the servers take only one line, as they do while Raft is healthy and the operator does not work with them.
-pub(crate) fn are_servers_folded(model: &Model) -> bool {
-    model.cluster.attention.lead != Lead::Raft && !are_servers_chosen(model)
 }
 
 /// Pins the focus of the Overview. It runs before each key: once a key has referred to a pane, no change of the cluster
@@ -63,8 +47,4 @@ pub(super) fn release(model: &mut Model) {
     if are_servers_chosen(model) {
         model.place.focus.remove(&Screen::Overview);
     }
-}
-
-fn are_servers_chosen(model: &Model) -> bool {
-    model.place.focus.get(&Screen::Overview).is_some_and(|kind| kind.id == KindId::Servers)
 }

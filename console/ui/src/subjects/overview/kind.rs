@@ -7,26 +7,26 @@ use shared_events::Pool;
 use shared_i18n::t;
 use shared_time::WallTime;
 
-use super::attention::ConcernKey;
 use super::{focus, view};
-use crate::connection::Listing;
-use crate::keymap::KeySet;
-use crate::kind::column::{Column, Value};
-use crate::kind::detail::{Detail, Field, duration_text};
-use crate::kind::lists::Rows;
-use crate::kind::object::Location;
-use crate::kind::pane::PaneSpec;
-use crate::kind::{ObjectKind, Open};
-use crate::model::table_state::TableState;
-use crate::model::{Model, panes};
-use crate::msg::KindId;
-use crate::msg::Screen;
+use crate::cluster::attention::ConcernKey;
+use crate::messages::check::Check;
+use crate::messages::connection::Listing;
+use crate::messages::field::Field;
+use crate::messages::{KindId, Screen};
+use crate::model::kind::column::{Column, Value};
+use crate::model::kind::detail::{Detail, duration_text};
+use crate::model::kind::key_set::KeySet;
+use crate::model::kind::lists::Rows;
+use crate::model::kind::object::Location;
+use crate::model::kind::pane::PaneSpec;
+use crate::model::kind::{ObjectKind, Open};
+use crate::model::{Model, pane_layout};
+use crate::observe::catalog;
 use crate::subjects::checks::kind::CHECKS;
-use crate::subjects::checks::state::Check;
 use crate::subjects::events::kind::EVENTS;
 use crate::subjects::members::kind::MEMBERS;
-use crate::subjects::services::catalog;
 use crate::subjects::{checks, events};
+use crate::table::table_state::TableState;
 
 pub static ATTENTION: ObjectKind = ObjectKind {
     watch: |model, watch| {
@@ -169,6 +169,6 @@ fn known_since(model: &Model, problem: &Concern) -> Option<WallTime> {
     checks.map(|check| check.history.start()).min().or_else(of_member)
 }
 
-pub(crate) fn heights(model: &Model) -> panes::Overview {
-    panes::overview(model.body_height(), model.layout(), model.row_counts())
+pub(crate) fn heights(model: &Model) -> pane_layout::Overview {
+    pane_layout::overview(model.body_height(), model.layout(), model.row_counts())
 }

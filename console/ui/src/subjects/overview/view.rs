@@ -9,19 +9,18 @@ use shared_cluster::wording;
 use shared_diagnosis::attention::{blind_spot, nothing};
 use shared_i18n::t;
 
-use super::focus::{self, Lead};
 use super::kind::ATTENTION;
-use crate::model::panes::{self, Layout};
-use crate::msg::KindId;
-use crate::msg::{Action, Source};
+use crate::cluster::attention::Lead;
+use crate::messages::{Action, KindId, Source};
+use crate::model::pane_layout::{self, Layout};
+use crate::model::scene::Scene;
+use crate::panes::{list, placeholder, short_names};
 use crate::subjects::raft::kind::SERVERS;
-use crate::subjects::raft::short_names;
 use crate::subjects::{events, raft};
-use crate::text_width;
-use crate::theme::Part;
-use crate::view::{Scene, list, placeholder};
+use crate::text::text_width;
 use crate::widget::panel::Panel;
 use crate::widget::table::{Cell, Column, Table};
+use crate::widget::theme::Part;
 use crate::widget::{line, line_right, piece, row};
 
 /// Width of the impact pane.
@@ -31,7 +30,7 @@ const SERVER_MARGIN_WIDTH: usize = 4;
 
 pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let room = scene.model.layout();
-    let heights = panes::overview(area.height, room, scene.model.row_counts());
+    let heights = pane_layout::overview(area.height, room, scene.model.row_counts());
     let mut y = area.y;
     let mut band = |height: u16| {
         let band = Rect { y, height, ..area };
@@ -48,7 +47,7 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         raft::view::timeline(scene, band(heights.timeline), buf);
     }
     events::view::recent(scene, band(heights.events), buf);
-    if focus::are_servers_folded(scene.model) {
+    if pane_layout::are_servers_folded(scene.model) {
         servers_line(scene, band(heights.servers), buf);
     } else if !does_raft_lead {
         servers(scene, band(heights.servers), buf);
@@ -127,7 +126,7 @@ fn unhealthy_services(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     if unhealthy > down {
         title.push(piece(t!("  {count} degraded", count = unhealthy - down), theme.mark(Mark::Warning)));
     }
-    let across = panes::services_across(model);
+    let across = pane_layout::services_across(model);
     let room = across * usize::from(area.height.saturating_sub(2));
     let hint = if unhealthy > room { t!("{count} more: 4 shows all", count = unhealthy - room) } else { String::new() };
     let inner = Panel { title, note: Vec::new(), hint: &hint, focused: false }.draw(theme, area, buf);

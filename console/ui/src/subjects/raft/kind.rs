@@ -10,22 +10,22 @@ use shared_cluster::wording;
 use shared_i18n::t;
 
 use super::view;
-use crate::keymap::KeySet;
-use crate::kind::ObjectKind;
-use crate::kind::column::{Column, Value};
-use crate::kind::detail::{Detail, Field, age_text};
-use crate::kind::lists::{self, Rows};
-use crate::kind::object::Location;
-use crate::kind::pane::PaneSpec;
-use crate::kind::verb::ListVerb;
+use crate::messages::field::Field;
+use crate::messages::{KindId, Screen};
 use crate::model::Model;
+use crate::model::kind::ObjectKind;
+use crate::model::kind::column::{Column, Value};
+use crate::model::kind::detail::{Detail, age_text};
+use crate::model::kind::key_set::KeySet;
+use crate::model::kind::lists::{self, Rows};
+use crate::model::kind::object::Location;
+use crate::model::kind::pane::PaneSpec;
+use crate::model::kind::verb::ListVerb;
 use crate::model::pane_heights::{self, Content};
-use crate::model::panes::{self, Layout};
-use crate::model::table_state::TableState;
-use crate::msg::KindId;
-use crate::msg::Screen;
+use crate::model::pane_layout::{self, Layout};
 use crate::subjects::members::detail::{member_detail, node_lookup};
 use crate::subjects::overview;
+use crate::table::table_state::TableState;
 
 /// Entries that a follower may lag behind before autopilot calls it unhealthy. Used while autopilot's configuration
 /// is unknown.
@@ -70,7 +70,7 @@ pub static REPLICATION: ObjectKind = ObjectKind {
     pane: PaneSpec {
         draw: view::replication,
         height: |model| heights(model).replication,
-        overhead: |model, _| 3 + panes::raft_lines(model.layout()),
+        overhead: |model, _| 3 + pane_layout::raft_lines(model.layout()),
         is_refreshed_while_hidden: false,
         ..SERVERS.pane
     },
@@ -290,13 +290,14 @@ fn detail(model: &Model) -> Option<Detail> {
 pub(crate) fn selected_row(model: &Model) -> Option<&ServerRow> {
     lists::selected::<ServerRows>(model)
 }
-pub(crate) fn heights(model: &Model) -> panes::Raft {
+
+pub(crate) fn heights(model: &Model) -> pane_layout::Raft {
     let needs = model.row_counts();
-    let plan = panes::raft(model.body_height(), model.layout(), needs);
+    let plan = pane_layout::raft(model.body_height(), model.layout(), needs);
     // Without any election, there is no pane for the steps of the selected one.
     let detail = if needs.elections == 0 { 0 } else { plan.detail };
     let [replication, elections] = pane_heights::fit([
-        (plan.replication, Content::Rows(needs.servers + usize::from(panes::raft_lines(model.layout())))),
+        (plan.replication, Content::Rows(needs.servers + usize::from(pane_layout::raft_lines(model.layout())))),
         // If only the winners of elections are known, they are the rows. Even without any rows, this pane takes the
         // remaining height.
         (
@@ -304,5 +305,5 @@ pub(crate) fn heights(model: &Model) -> panes::Raft {
             Content::Rows(needs.elections.max(model.cluster.raft.timeline.wins().len()).max(1)),
         ),
     ]);
-    panes::Raft { replication, elections, detail, ..plan }
+    pane_layout::Raft { replication, elections, detail, ..plan }
 }

@@ -8,21 +8,21 @@ use shared_i18n::t;
 use shared_text::format;
 use shared_time::WallTime;
 
-use crate::text_width;
-use crate::theme::{Part, Theme};
+use crate::text::text_width;
+use crate::widget::theme::{Part, Theme};
 use crate::widget::{line_right, put, row};
 
 /// The visible time span.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Window {
-    pub(super) from: WallTime,
-    pub(super) to: WallTime,
+    pub(crate) from: WallTime,
+    pub(crate) to: WallTime,
 }
 
 impl Window {
     /// The time window to draw. It covers all that is known up to now, unless the user has selected a shorter span.
     /// That span is centred on `center` if one is given, and never extends beyond now.
-    pub(super) fn of(timeline: &Timeline, now: WallTime, span: Span, center: Option<WallTime>) -> Self {
+    pub(crate) fn of(timeline: &Timeline, now: WallTime, span: Span, center: Option<WallTime>) -> Self {
         let us = i64::try_from(span.us(timeline.span_us(now))).unwrap_or(i64::MAX);
         let to = match center {
             Some(center) if !span.is_all() => center.micros().saturating_add(us / 2).min(now.micros()),
@@ -31,7 +31,7 @@ impl Window {
         Self { from: WallTime::from_micros(to.saturating_sub(us)), to: WallTime::from_micros(to) }
     }
 
-    pub(super) fn span_us(self) -> u64 {
+    pub(crate) fn span_us(self) -> u64 {
         self.to.micros_since(self.from)
     }
 
@@ -79,15 +79,15 @@ pub(super) struct TimelineView<'a> {
     pub(super) theme: &'a Theme,
     /// Returns the name of a node without the shared domain.
     pub(super) short_name: &'a dyn Fn(&str) -> String,
-    pub(super) timeline: &'a Timeline,
+    pub(crate) timeline: &'a Timeline,
     pub(super) window: Window,
     /// The current time. Columns after it stay empty.
-    pub(super) now: WallTime,
+    pub(crate) now: WallTime,
     pub(super) utc_offset_s: i32,
     /// Whether the present is displayed, and not an earlier moment.
     pub(super) is_present: bool,
     /// Draws the row `leader`, which labels the times without writes.
-    pub(super) with_leader: bool,
+    pub(crate) with_leader: bool,
     /// Draws the row `term`.
     pub(super) with_terms: bool,
 }

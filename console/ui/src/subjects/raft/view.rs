@@ -9,17 +9,18 @@ use shared_i18n::t;
 use shared_text::format;
 
 use super::kind::{REPLICATION, heights};
-use super::state::Raft;
 use super::timeline::{TimelineView, Window};
-use super::{public_status, short_names};
-use crate::model::panes;
-use crate::msg::Screen;
+use crate::cluster::raft::Raft;
+use crate::messages::Screen;
+use crate::model::pane_layout;
+use crate::model::scene::Scene;
+use crate::observe::public_status;
+use crate::panes::{list, placeholder, short_names};
 use crate::subjects::elections::kind::ELECTIONS;
-use crate::text_width;
-use crate::theme::Part;
-use crate::view::{Scene, labels, list, placeholder};
+use crate::text::text_width;
 use crate::widget::panel::Panel;
-use crate::widget::{line, line_right, piece, put, row, sparkline};
+use crate::widget::theme::Part;
+use crate::widget::{labels, line, line_right, piece, put, row, sparkline};
 
 /// Consul: the default of autopilot's `LastContactThreshold`.
 const CONTACT_MS_MAX: u64 = 200;
@@ -55,7 +56,7 @@ pub(crate) fn replication(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     if model.cluster.servers.is_empty() {
         return placeholder::draw(scene, inner, &placeholder::waiting(scene), buf);
     }
-    let lines = panes::raft_lines(model.layout());
+    let lines = pane_layout::raft_lines(model.layout());
     let body = Rect { height: inner.height.saturating_sub(lines), ..inner };
     list::draw(scene, &REPLICATION, body, buf);
     if lines > 0 {

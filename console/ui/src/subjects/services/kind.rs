@@ -7,22 +7,22 @@ use shared_cluster::health::{Health, HealthCounts};
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
 
-use super::state::Service;
-use super::{catalog, layout, view};
-use crate::connection::Listing;
-use crate::kind::column::{Column, Value};
-use crate::kind::json::JsonRequest;
-use crate::kind::lists::Rows;
-use crate::kind::pane::PaneSpec;
-use crate::kind::verb::ListVerb;
-use crate::kind::{ObjectKind, Open};
+use super::{layout, view};
+use crate::cluster::services::Service;
+use crate::messages::connection::Listing;
+use crate::messages::json_request::JsonRequest;
+use crate::messages::{KindId, Screen, Source};
 use crate::model::Model;
-use crate::model::list::SelectionMode;
-use crate::model::panes::Layout;
-use crate::model::table_state::TableState;
-use crate::msg::KindId;
-use crate::msg::{Screen, Source};
+use crate::model::kind::column::{Column, Value};
+use crate::model::kind::lists::Rows;
+use crate::model::kind::pane::PaneSpec;
+use crate::model::kind::verb::ListVerb;
+use crate::model::kind::{ObjectKind, Open};
+use crate::model::pane_layout::Layout;
+use crate::observe::catalog;
 use crate::subjects::instances::kind::INSTANCES;
+use crate::table::list::SelectionMode;
+use crate::table::table_state::TableState;
 
 /// The column with the service that a sidecar belongs to. Choosing it unfolds all sidecars into rows of their own.
 const PROXY_FOR: &str = "proxy_for";

@@ -1,7 +1,7 @@
 //! The sizes of the panes of the Services screen.
 
 use crate::model::Model;
-use crate::model::panes::bounded;
+use crate::model::pane_layout::bounded;
 use crate::subjects::checks::kind::CHECKS;
 
 /// The width that the service table needs in addition to the name of a service.

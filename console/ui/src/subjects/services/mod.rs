@@ -1,7 +1,5 @@
 //! The services of the catalog.
 
-pub(crate) mod catalog;
 pub mod kind;
 pub mod layout;
-pub mod state;
 pub(crate) mod view;

@@ -9,16 +9,17 @@ use shared_i18n::t;
 
 use super::kind::SERVICES;
 use super::layout;
+use crate::messages::{PollError, Source};
 use crate::model::Model;
-use crate::model::panes::Layout;
-use crate::msg::{PollError, Source};
+use crate::model::pane_layout::Layout;
+use crate::model::scene::Scene;
+use crate::panes::{filter_line, list, placeholder};
 use crate::subjects::checks::kind::CHECKS;
 use crate::subjects::instances;
 use crate::subjects::instances::kind::INSTANCES;
-use crate::text_width;
-use crate::theme::Part;
-use crate::view::{Scene, filter_line, list, placeholder};
+use crate::text::text_width;
 use crate::widget::panel::Panel;
+use crate::widget::theme::Part;
 use crate::widget::{Piece, piece, row};
 
 pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {

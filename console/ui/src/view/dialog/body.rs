@@ -4,39 +4,18 @@ use shared_cluster::mark::Mark;
 use shared_cluster::wording::consequences::{Lead, Sentence, marked};
 use shared_i18n::t;
 
-use super::{DialogView, Line};
-use crate::actions::forecast;
+use crate::messages;
+use crate::model::actions::dialog_view::{Body, DialogView, Line};
+use crate::model::actions::forecast;
 use crate::model::dialog::Form;
-use crate::theme::Part;
+use crate::widget::theme::Part;
 
 /// The most services or locks that the details name. Further ones are only counted.
 const DETAILS_MAX: usize = 200;
 
-/// The contents of a dialog, as its action supplies them.
-#[derive(Default)]
-pub(crate) struct Body {
-    /// The effects on this target. The gravest of these and of the forecast is the verdict.
-    pub(crate) effects: Vec<Sentence>,
-    pub(crate) fields: Vec<Line>,
-    /// The lines that the operator checks before confirming: a diff, a table, a caution.
-    pub(crate) evidence: Vec<Line>,
-    /// The lines that appear only when the operator scrolls down.
-    pub(crate) details: Vec<Line>,
-}
-
-impl Body {
-    pub(crate) fn and(mut self, other: Self) -> Self {
-        self.effects.extend(other.effects);
-        self.fields.extend(other.fields);
-        self.evidence.extend(other.evidence);
-        self.details.extend(other.details);
-        self
-    }
-}
-
 impl DialogView<'_> {
     /// The lines of a form, and its details.
-    pub(super) fn lines(&self, form: &Form) -> (Vec<Line>, Vec<Line>) {
+    pub(crate) fn lines(&self, form: &Form) -> (Vec<Line>, Vec<Line>) {
         let model = self.model();
         let action = form.action.get();
         let Body { mut effects, mut fields, evidence, details } = action.body(self);
@@ -48,7 +27,7 @@ impl DialogView<'_> {
             effects.insert(0, marked(Mark::Failed, text));
         }
         // A plan of keys is shown by its action, together with the input that it depends on.
-        let change = action.change(model).filter(|it| !matches!(it, forecast::Change::Keys(_)));
+        let change = action.change(model).filter(|it| !matches!(it, messages::forecast::Change::Keys(_)));
         let forecast = |named_max| -> Vec<Sentence> {
             let lines = change.iter().flat_map(|change| forecast::lines(model, change, named_max));
             lines.map(|(mark, text)| marked(mark, text)).collect()

@@ -5,13 +5,13 @@ use shared_i18n::t;
 use shared_text::format;
 
 use super::body::sections;
-use super::{DialogView, Line};
+use crate::model::actions::dialog_view::{DialogView, Line};
 use crate::model::dialog::{Disclosure, TaskDialog};
 use crate::model::operation::{Operation, Step};
 use crate::model::task::{TaskRun, TaskState};
-use crate::text_width;
-use crate::theme::Part;
+use crate::text::text_width;
 use crate::widget::piece;
+use crate::widget::theme::Part;
 
 impl DialogView<'_> {
     /// The progress of a batch. Each of several operations shows only its last step, so that no failure is scrolled out

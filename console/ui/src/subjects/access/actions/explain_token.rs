@@ -4,14 +4,14 @@ use shared_cluster::change_request::quoted;
 use shared_cluster::operation::{OperationKind, Task};
 use shared_i18n::t;
 
-use crate::actions::{Definition, DialogAction, Opening, Plan, Refusal};
-use crate::job::Job;
-use crate::kind::resource;
+use crate::messages::job::Job;
 use crate::model::Model;
+use crate::model::actions::dialog_view::{Body, DialogView};
+use crate::model::actions::{Definition, DialogAction, Opening, Plan, Refusal};
 use crate::model::dialog::Field;
+use crate::model::kind::resource;
 use crate::subjects::access::tokens::TokenRow;
-use crate::text_field::TextField;
-use crate::view::dialog::{Body, DialogView};
+use crate::text::text_field::TextField;
 
 const PERMISSION: Field = Field::Text("permission");
 

@@ -3,9 +3,9 @@
 pub mod explain_token;
 pub mod write_token;
 
-use crate::actions::Refusal;
+use crate::messages::KindId;
 use crate::model::Model;
-use crate::msg::KindId;
+use crate::model::actions::Refusal;
 
 fn check_acls_known(model: &Model) -> Result<(), Refusal> {
     if model.cluster.resources.is_known(KindId::Policies) { Ok(()) } else { Err(Refusal::AclsUnknown) }

@@ -2,8 +2,7 @@
 //!
 //! A clone is a new token whose form is filled in, so that the operator sees and can change what it grants.
 
-use console_plan::document::{Fields, ObjectType};
-use serde::Serialize;
+use console_plan::document::ObjectType;
 use shared_api::acl::PolicyStub;
 use shared_cluster::dependents::AclObject;
 use shared_cluster::mark::Mark;
@@ -13,19 +12,20 @@ use shared_go::duration;
 use shared_i18n::t;
 
 use super::{check_acls_known, split_words};
-use crate::actions::forecast::Change;
-use crate::actions::object::check_not_built_in;
-use crate::actions::object::delete::DeleteObjects;
-use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Stakes};
-use crate::job::{Job, ObjectWrite};
-use crate::kind::resource::{self, Resource};
-use crate::kind::writable::short_id;
+use crate::messages::forecast::Change;
+use crate::messages::job::{Job, ObjectWrite};
+use crate::messages::object::short_id;
+use crate::messages::token_draft::{Grants, TokenDraft};
 use crate::model::Model;
+use crate::model::actions::dialog_view::{Body, DialogView};
+use crate::model::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Stakes};
 use crate::model::dialog::Field;
-use crate::subjects::access::grants::{Grants, UnknownGrant};
+use crate::model::kind::resource::{self, Resource};
+use crate::subjects::access::grants::UnknownGrant;
 use crate::subjects::access::tokens::{TOKENS, TokenRow};
-use crate::text_field::TextField;
-use crate::view::dialog::{Body, DialogView};
+use crate::subjects::object::check_not_built_in;
+use crate::subjects::object::delete::DeleteObjects;
+use crate::text::text_field::TextField;
 
 const DESCRIPTION: Field = Field::Text("description");
 const GRANTS: Field = Field::Text("grants");
@@ -49,27 +49,6 @@ pub(crate) const EDIT: Definition = Definition {
     usage: |program, _| Some(format!("{program} acl token update -accessor-id=ID")),
     ..Definition::new(|| t!("Edit the token"), |model| open(model, Task::EditToken, selected(model)?))
 };
-
-/// The fields of a token that the form sets, as the body of a request.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct TokenDraft {
-    /// The name of the original token. Tokens of earlier versions of Consul have no names.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    name: String,
-    description: String,
-    #[serde(flatten)]
-    grants: Grants,
-    local: bool,
-    #[serde(rename = "ExpirationTTL", skip_serializing_if = "String::is_empty")]
-    lifetime: String,
-}
-
-impl TokenDraft {
-    pub fn fields(&self) -> Fields {
-        serde_json::to_value(self).and_then(serde_json::from_value).unwrap_or_default()
-    }
-}
 
 #[derive(Debug, thiserror::Error)]
 enum DraftError {

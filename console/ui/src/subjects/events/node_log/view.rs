@@ -5,16 +5,17 @@ use ratatui::layout::Rect;
 use shared_i18n::t;
 use shared_text::format;
 
-use super::{Link, NODE_LOG, has_note_for};
-use crate::model::Model;
-use crate::node_agent::{self, Attempt};
-use crate::subjects::events::state::level_word;
+use super::{NODE_LOG, has_note_for};
+use crate::cluster::event_log::level_word;
+use crate::messages::node_agent::Attempt;
+use crate::messages::node_log::Link;
+use crate::model::scene::Scene;
+use crate::model::{Model, node_agent, offer};
+use crate::panes::{filter_line, list, offer_text, placeholder};
 use crate::subjects::events::view::{draw_notes, follow_state, kinds_words};
-use crate::text_width;
-use crate::theme::Part;
-use crate::update::reach;
-use crate::view::{Scene, filter_line, list, offer, placeholder};
+use crate::text::text_width;
 use crate::widget::panel::Panel;
+use crate::widget::theme::Part;
 use crate::widget::{piece, row};
 
 /// The lines that hold no rows: filter line, borders, header and notes.
@@ -52,8 +53,8 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 fn notes(model: &Model) -> Vec<String> {
     let log = &model.cluster.private.node_log;
     let Link::Failed(attempts) = &log.link else { return Vec::new() };
-    let advice = match (reach::offer(model), node_agent::host(model, &log.node)) {
-        (Some(offer), _) if has_note_for(model, &offer) => offer::paragraphs(model, &offer).join(" "),
+    let advice = match (offer::offer(model), node_agent::host(model, &log.node)) {
+        (Some(offer), _) if has_note_for(model, &offer) => offer_text::paragraphs(model, &offer).join(" "),
         (Some(_), _) => return Vec::new(),
         (None, None) => t!("This node is not a member of the LAN pool, so its agent is unknown.").to_owned(),
         (None, Some(_)) if attempts.iter().any(Attempt::is_withheld) => {

@@ -11,14 +11,15 @@ use shared_cluster::wording::names;
 use shared_events::Pool;
 use shared_i18n::t;
 
-use crate::actions::forecast::Change;
-use crate::actions::own_agent::OwnAgent;
-use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Stakes, target};
-use crate::job::{InstanceAt, Job};
-use crate::kind::object::ServiceInstance;
+use crate::messages::forecast::Change;
+use crate::messages::job::{InstanceAt, Job};
 use crate::model::Model;
+use crate::model::actions::dialog_view::{Body, DialogView, Line};
+use crate::model::actions::own_agent::OwnAgent;
+use crate::model::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Stakes};
+use crate::model::kind::object::ServiceInstance;
 use crate::subjects::instances::kind::INSTANCES;
-use crate::view::dialog::{Body, DialogView, Line};
+use crate::subjects::target;
 
 pub(crate) const DEFINITION: Definition = Definition {
     needs_local_agent: true,

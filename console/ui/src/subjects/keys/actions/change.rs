@@ -11,18 +11,19 @@ use shared_cluster::wording::consequences::marked;
 use shared_i18n::t;
 use shared_values::key_value::name_error;
 
-use crate::actions::forecast::{Change, Forecast};
-use crate::actions::target::selected_key;
-use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Stakes, marks};
+use crate::cluster::keys::application::Application;
+use crate::messages::Screen;
+use crate::messages::backup::Section;
+use crate::messages::forecast::{Change, Forecast};
+use crate::messages::key_plan::{Intent, PlanRequest, Proposal};
+use crate::messages::key_query::Origin;
 use crate::model::Model;
+use crate::model::actions::dialog_view::{Body, DialogView, Line};
+use crate::model::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Stakes, marks};
 use crate::model::dialog::Field;
-use crate::msg::Screen;
-use crate::subjects::keys::backup::contents::Section;
 use crate::subjects::keys::kind::KEYS;
-use crate::subjects::keys::plan::{Application, Intent, PlanRequest, Proposal};
-use crate::subjects::keys::restore::query::Origin;
-use crate::text_field::TextField;
-use crate::view::dialog::{Body, DialogView, Line};
+use crate::subjects::target::selected_key;
+use crate::text::text_field::TextField;
 
 const NAME: Field = Field::Text("name");
 /// The longest name that is typed as a confirmation. For a longer one, the count of the keys is typed instead.
@@ -208,7 +209,7 @@ impl DialogAction for ChangeKeys {
     fn button(&self) -> &'static str {
         match self.input {
             Input::Direction { finishes: true } => t!("Finish"),
-            _ => (crate::actions::definition(self.kind()).name)(),
+            _ => (crate::subjects::actions::definition(self.kind()).name)(),
         }
     }
 

@@ -5,12 +5,12 @@ use shared_cluster::operation::OperationKind;
 use shared_i18n::t;
 use shared_values::key_value::name_error;
 
-use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal};
+use crate::cluster::keys::Draft;
 use crate::model::Model;
+use crate::model::actions::dialog_view::{Body, DialogView};
+use crate::model::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal};
 use crate::model::dialog::Field;
-use crate::subjects::keys::state::Draft;
-use crate::text_field::TextField;
-use crate::view::dialog::{Body, DialogView};
+use crate::text::text_field::TextField;
 
 const NAME: Field = Field::Text("name");
 

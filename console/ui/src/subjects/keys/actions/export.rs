@@ -4,13 +4,13 @@ use shared_cluster::change_request::{key_argument, quoted};
 use shared_cluster::operation::{OperationKind, Task};
 use shared_i18n::t;
 
-use crate::actions::target::selected_key;
-use crate::actions::{self, Definition, DialogAction, Opening, Plan, Refusal};
-use crate::job::Job;
+use crate::messages::job::Job;
 use crate::model::Model;
+use crate::model::actions::dialog_view::{Body, DialogView};
+use crate::model::actions::{self, Definition, DialogAction, Opening, Plan, Refusal};
 use crate::model::dialog::Field;
-use crate::text_field::TextField;
-use crate::view::dialog::{Body, DialogView};
+use crate::subjects::target::selected_key;
+use crate::text::text_field::TextField;
 
 const FILE: Field = Field::Text("file");
 

@@ -11,9 +11,9 @@ use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
 
-use crate::actions::progress::expire;
-use crate::change_request::Response;
+use crate::messages::change_request::Response;
 use crate::model::Model;
+use crate::model::actions::progress::expire;
 use crate::model::operation::Operation;
 
 /// The explanation for a response that has a successful status, but says that nothing was changed because the key has

@@ -8,15 +8,15 @@ use shared_i18n::t;
 use shared_text::format;
 
 use super::end_when_accepted;
-use crate::actions::document::{self, Document};
-use crate::actions::{Definition, DialogAction, Opening, Plan, Refusal};
+use crate::cluster::keys::{Draft, VALUE_MAX, value_text};
+use crate::messages::key_plan::Record;
 use crate::model::Model;
+use crate::model::actions::dialog_view::{Body, DialogView};
+use crate::model::actions::document::{self, Document};
+use crate::model::actions::{Definition, DialogAction, Opening, Plan, Refusal};
 use crate::model::dialog::Field;
 use crate::model::operation::Operation;
-use crate::subjects::keys::plan::Record;
-use crate::subjects::keys::state::{Draft, VALUE_MAX};
 use crate::subjects::keys::{editor, secret};
-use crate::view::dialog::{Body, DialogView};
 
 pub(crate) const DEFINITION: Definition = Definition {
     offered_if: Some(|model| model.cluster.private.keys.value.is_some()),
@@ -99,7 +99,7 @@ impl DialogAction for WriteKey {
         effects.extend(draft.warnings.iter().map(|warning| marked(Mark::Warning, warning.shown(hidden))));
         Body {
             effects,
-            evidence: view.difference_of_values(draft.change(), hidden, secret::cover()),
+            evidence: view.difference_of_values(draft.change(), hidden, value_text::cover()),
             ..Body::default()
         }
     }

@@ -3,20 +3,19 @@
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
 
-use super::contents::Section;
-use super::state::BackupRow;
-use crate::keymap::KeySet;
-use crate::kind::column::{Column, Value};
-use crate::kind::lists::Rows;
-use crate::kind::pane::PaneSpec;
-use crate::kind::{ObjectKind, Open};
+use crate::cluster::keys::backup_browser::BackupRow;
+use crate::messages::backup::Section;
+use crate::messages::{KindId, Screen};
 use crate::model::Model;
-use crate::model::table_state::TableState;
-use crate::msg::KindId;
-use crate::msg::Screen;
+use crate::model::kind::column::{Column, Value};
+use crate::model::kind::key_set::KeySet;
+use crate::model::kind::lists::Rows;
+use crate::model::kind::pane::PaneSpec;
+use crate::model::kind::{ObjectKind, Open};
+use crate::panes::navigation;
 use crate::subjects::keys::restore::kind::BACKUP_DIFF;
 use crate::subjects::keys::{layout, restore};
-use crate::update::navigation;
+use crate::table::table_state::TableState;
 
 pub static BACKUP: ObjectKind = ObjectKind {
     is_confidential: true,

@@ -3,16 +3,15 @@
 use shared_i18n::t;
 
 use super::view;
-use crate::kind::ObjectKind;
-use crate::kind::pane::PaneSpec;
+use crate::cluster::keys::diff::Comparison;
+use crate::messages::{KindId, Screen};
 use crate::model::Model;
-use crate::model::list::scrolled;
-use crate::msg::KindId;
-use crate::msg::Screen;
-use crate::subjects::keys::diff::Comparison;
+use crate::model::kind::ObjectKind;
+use crate::model::kind::pane::PaneSpec;
+use crate::panes::navigation;
 use crate::subjects::keys::kind::value_sheet;
 use crate::subjects::keys::layout;
-use crate::update::navigation;
+use crate::table::list::scrolled;
 
 pub static DIFF: ObjectKind = ObjectKind {
     is_confidential: true,

@@ -1,6 +1,4 @@
 //! Restoring keys from their history or from a backup.
 
 pub mod kind;
-pub mod query;
-pub mod update;
 pub(crate) mod view;

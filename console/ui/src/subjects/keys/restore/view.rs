@@ -9,19 +9,20 @@ use shared_text::format;
 use shared_time::WallTime;
 
 use super::kind::{BACKUP_DIFF, DIFF};
-use super::query::Selection;
-use crate::kind::ObjectKind;
+use crate::cluster::keys::diff::LineKind;
+use crate::messages::Screen;
+use crate::messages::backup::Section;
+use crate::messages::key_query::Selection;
 use crate::model::Model;
-use crate::msg::Screen;
-use crate::subjects::keys::backup::contents::Section;
+use crate::model::kind::ObjectKind;
+use crate::model::scene::Scene;
+use crate::panes::{list, placeholder};
 use crate::subjects::keys::backup::kind::BACKUP;
-use crate::subjects::keys::diff::LineKind;
 use crate::subjects::keys::layout;
 use crate::subjects::keys::versions::kind::VERSIONS;
-use crate::text_width;
-use crate::theme::Part;
-use crate::view::{Scene, list, placeholder};
+use crate::text::text_width;
 use crate::widget::panel::Panel;
+use crate::widget::theme::Part;
 use crate::widget::{line, piece, row};
 
 pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {

@@ -4,20 +4,19 @@ use shared_api::kv_history::View;
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
 
-use super::state::{VersionId, VersionRow};
-use crate::keymap::KeySet;
-use crate::kind::column::{Column, Value};
-use crate::kind::lists::Rows;
-use crate::kind::object::Scope;
-use crate::kind::pane::PaneSpec;
-use crate::kind::{ObjectKind, Open};
+use crate::cluster::keys::versions::{VersionId, VersionRow};
+use crate::messages::{KindId, Screen};
 use crate::model::Model;
-use crate::model::table_state::TableState;
-use crate::msg::KindId;
-use crate::msg::Screen;
+use crate::model::kind::column::{Column, Value};
+use crate::model::kind::key_set::KeySet;
+use crate::model::kind::lists::Rows;
+use crate::model::kind::object::Scope;
+use crate::model::kind::pane::PaneSpec;
+use crate::model::kind::{ObjectKind, Open};
+use crate::panes::navigation;
 use crate::subjects::keys::restore::kind::DIFF;
 use crate::subjects::keys::{layout, restore};
-use crate::update::navigation;
+use crate::table::table_state::TableState;
 
 pub static VERSIONS: ObjectKind = ObjectKind {
     is_confidential: true,

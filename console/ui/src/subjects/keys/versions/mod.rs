@@ -1,4 +1,3 @@
 //! The history of keys that the servers keep.
 
 pub mod kind;
-pub mod state;

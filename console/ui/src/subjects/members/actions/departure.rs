@@ -8,9 +8,9 @@ use shared_events::{MemberStatus, Pool};
 use shared_i18n::t;
 use shared_text::format;
 
-use crate::actions::progress::expire;
-use crate::connection::ConnectionState;
+use crate::messages::connection::ConnectionState;
 use crate::model::Model;
+use crate::model::actions::progress::expire;
 use crate::model::operation::Operation;
 
 /// The state of a member before the request.

@@ -7,14 +7,14 @@ use shared_cluster::wording::consequences;
 use shared_i18n::t;
 
 use super::departure::Departure;
-use crate::actions::batch::{self, BatchPart};
-use crate::actions::forecast::Change;
-use crate::actions::target::{lan_members, member_status, unavailable_reason};
-use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Stakes, Title};
+use crate::messages::forecast::Change;
 use crate::model::Model;
+use crate::model::actions::dialog_view::{Body, DialogView};
+use crate::model::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Stakes, Title};
 use crate::model::dialog::Field;
 use crate::model::operation::Operation;
-use crate::view::dialog::{Body, DialogView};
+use crate::subjects::batch::{self, BatchPart};
+use crate::subjects::target::{lan_members, member_status, unavailable_reason};
 
 pub(crate) const DEFINITION: Definition = Definition {
     needs_local_agent: true,

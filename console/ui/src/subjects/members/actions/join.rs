@@ -11,15 +11,15 @@ use shared_go::addr::host_port;
 use shared_i18n::t;
 use shared_text::format;
 
-use crate::actions::own_agent::{OwnAgent, agent_address};
-use crate::actions::progress::expire;
-use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Title};
-use crate::change_request::{OpenPort, ProbedPort};
+use crate::messages::change_request::{OpenPort, ProbedPort};
 use crate::model::Model;
+use crate::model::actions::dialog_view::{Body, DialogView};
+use crate::model::actions::own_agent::{OwnAgent, agent_address};
+use crate::model::actions::progress::expire;
+use crate::model::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Title};
 use crate::model::dialog::Field;
 use crate::model::operation::Operation;
-use crate::text_field::TextField;
-use crate::view::dialog::{Body, DialogView};
+use crate::text::text_field::TextField;
 
 /// Time after which a join without a new member is given up. The address may belong to an existing member.
 const JOIN_US: u64 = 10_000_000;

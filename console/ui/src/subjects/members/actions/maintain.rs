@@ -8,18 +8,19 @@ use shared_cluster::wording::consequences::{self, marked};
 use shared_i18n::t;
 use shared_text::format;
 
-use crate::actions::batch::{self, BatchPart};
-use crate::actions::forecast::Change;
-use crate::actions::own_agent::OwnAgent;
-use crate::actions::progress::{FOLLOW_US, asked};
-use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Stakes, Title, target};
-use crate::kind::object::ServiceInstance;
+use crate::messages::forecast::Change;
 use crate::model::Model;
+use crate::model::actions::dialog_view::{Body, DialogView, Line};
+use crate::model::actions::own_agent::OwnAgent;
+use crate::model::actions::progress::{FOLLOW_US, asked};
+use crate::model::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Stakes, Title};
 use crate::model::dialog::Field;
+use crate::model::kind::object::ServiceInstance;
 use crate::model::operation::Operation;
+use crate::subjects::batch::{self, BatchPart};
 use crate::subjects::services::kind::SERVICES;
-use crate::text_field::TextField;
-use crate::view::dialog::{Body, DialogView, Line};
+use crate::subjects::target;
+use crate::text::text_field::TextField;
 
 pub(crate) const DEFINITION: Definition = Definition {
     offered_if: Some(|model| targets(model).is_ok()),

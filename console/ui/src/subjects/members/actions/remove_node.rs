@@ -8,12 +8,13 @@ use shared_events::{MemberStatus, Pool};
 use shared_i18n::t;
 
 use super::prune;
-use crate::actions::forecast::Change;
-use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Stakes, target};
-use crate::job::Job;
-use crate::kind::writable::Named;
+use crate::messages::forecast::Change;
+use crate::messages::job::Job;
+use crate::messages::object::Named;
 use crate::model::Model;
-use crate::view::dialog::{Body, DialogView};
+use crate::model::actions::dialog_view::{Body, DialogView};
+use crate::model::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Stakes};
+use crate::subjects::target;
 
 pub(crate) const DEFINITION: Definition = Definition {
     marks: Marks::OF_NODES,

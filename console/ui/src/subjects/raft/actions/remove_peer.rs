@@ -11,13 +11,13 @@ use shared_i18n::t;
 use shared_text::format;
 use shared_time::WallTime;
 
-use crate::actions::progress::{FOLLOW_US, asked};
-use crate::actions::target::{find_server, member_status, selected_server};
-use crate::actions::{Definition, DialogAction, Opening, Plan, Refusal, Stakes, Title};
+use crate::messages::Screen;
 use crate::model::Model;
+use crate::model::actions::dialog_view::{Body, DialogView};
+use crate::model::actions::progress::{FOLLOW_US, asked};
+use crate::model::actions::{Definition, DialogAction, Opening, Plan, Refusal, Stakes, Title};
 use crate::model::operation::Operation;
-use crate::msg::Screen;
-use crate::view::dialog::{Body, DialogView};
+use crate::subjects::target::{find_server, member_status, selected_server};
 
 /// How long a removed server is watched for its return. A leader adds a running server again after at most a minute.
 const RETURN_US: u64 = 75_000_000;

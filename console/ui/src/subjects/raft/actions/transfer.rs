@@ -11,18 +11,16 @@ use shared_events::Pool;
 use shared_i18n::t;
 use shared_text::format;
 
-use crate::actions::progress::FOLLOW_US;
-use crate::actions::target::{find_server, selected_server};
-use crate::actions::{Definition, DialogAction, Opening, Plan, Refusal, Title};
-use crate::connection::AgentKind;
+use crate::messages::Screen;
 use crate::model::Model;
+use crate::model::actions::dialog_view::{Body, DialogView};
+use crate::model::actions::progress::FOLLOW_US;
+use crate::model::actions::{Definition, DialogAction, Opening, Plan, Refusal, Title};
 use crate::model::dialog::Field;
 use crate::model::operation::Operation;
-use crate::msg::Screen;
-use crate::view::dialog::{Body, DialogView};
+use crate::model::rollout::version_without_transfer;
+use crate::subjects::target::{find_server, selected_server};
 
-/// The first version of Consul with `/v1/operator/raft/transfer-leader`.
-const TRANSFER_SINCE: (u32, u32) = (1, 15);
 /// Time within which even a polled agent reports a new leader.
 const TRANSFER_US: u64 = 15_000_000;
 /// Time for a new leader's first commit, before the transfer is reported without the time that it took.
@@ -224,12 +222,4 @@ fn leader(model: &Model) -> Option<String> {
 fn outage_before(model: &Model, term: Option<u64>) -> Option<OutageDuration> {
     let won = |election: &&Election| Some(election.term) == term && election.outcome == Outcome::Won;
     model.cluster.raft.elections.newest().find(won)?.outage
-}
-
-/// The version of the agent in use, if it is one of HashiCorp's that has no endpoint for a leadership transfer.
-pub fn version_without_transfer(model: &Model) -> Option<&str> {
-    model.cluster.agent().filter(|agent| agent.kind == Some(AgentKind::HashiCorp))?;
-    let version = &model.cluster.identity()?.version;
-    let mut numbers = version.split('.').map(|part| part.parse::<u32>().ok());
-    ((numbers.next()??, numbers.next()??) < TRANSFER_SINCE).then_some(version)
 }

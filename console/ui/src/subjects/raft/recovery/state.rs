@@ -95,7 +95,7 @@ mod tests {
     use shared_cluster::raft::ServerProgress;
 
     use super::*;
-    use crate::model::cluster::Cluster;
+    use crate::cluster::Cluster;
 
     /// Servers by state and last index: `u12` is up, `x9` down, `l3` a live learner; `u` has no index.
     fn model(spec: &str) -> Model {

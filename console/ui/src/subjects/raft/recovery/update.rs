@@ -6,10 +6,10 @@ use shared_i18n::t;
 use shared_time::WallTime;
 
 use super::state::{FILE, Plan};
+use crate::cluster::event_log::{Kind, NewEntry};
+use crate::messages::Effect;
 use crate::model::Model;
 use crate::model::place::StatusMessage;
-use crate::msg::Effect;
-use crate::subjects::events::state::{Kind, NewEntry};
 
 pub(crate) fn save(model: &mut Model) -> Vec<Effect> {
     match Plan::of(model).file() {

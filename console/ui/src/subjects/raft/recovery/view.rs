@@ -10,11 +10,11 @@ use shared_i18n::t;
 use shared_text::format;
 
 use super::state::Plan;
-use crate::subjects::raft::short_names;
-use crate::text_width;
-use crate::theme::Part;
-use crate::view::Scene;
-use crate::view::popup::{Popup, WIDTH_MAX};
+use crate::model::scene::Scene;
+use crate::panes::popup::{Popup, WIDTH_MAX};
+use crate::panes::short_names;
+use crate::text::text_width;
+use crate::widget::theme::Part;
 use crate::widget::{Piece, piece};
 
 type Line = Vec<Piece<'static>>;

@@ -1,0 +1,123 @@
+//! A change as an entry of the event log: its words, and its fields for filters.
+
+use std::sync::Arc;
+
+use shared_api::changes::{Action, Change, Kind, Object};
+use shared_api::kv_history::Author;
+use shared_cluster::health::is_maintenance;
+use shared_cluster::mark::Mark;
+use shared_events::Level;
+use shared_i18n::t;
+
+use super::event_log::{self as events, Entry, NewEntry};
+
+/// The entry of a change. It is from the object's node, or from the author if the object has no node.
+pub(crate) fn of(change: &Change) -> Entry {
+    let object = &*change.object;
+    let node = if object.node.is_empty() { authors(change).unwrap_or_default() } else { object.node.clone() };
+    let loss = if is_of_maintenance(object) { Action::Created } else { Action::Deleted };
+    let mark = if change.action == loss { Mark::Warning } else { Mark::Good };
+    let kind = events::Kind::Change(object.kind);
+    let new = NewEntry { at: change.time, node, kind, level: Level::Info, mark, text: text(change) };
+    let times = u32::try_from(change.count).unwrap_or(u32::MAX);
+    Entry { times, change: Some(Arc::new(change.clone())), ..new.into() }
+}
+
+/// The order of entries with the same time: a node comes before its services, and these before their checks.
+pub(crate) fn order(entry: &Entry) -> impl Ord {
+    entry.change.as_ref().map(|change| (change.index, change.object.kind, &change.object.id, &change.object.node))
+}
+
+/// The author of a change in the catalog, whose entry is from its node.
+pub(crate) fn unnamed_author(entry: &Entry) -> Option<String> {
+    entry.change.as_deref().filter(|change| !change.object.node.is_empty()).and_then(authors)
+}
+
+/// The registration of a service has the same text as its event from an agent, so that the log can tell them to be one.
+fn text(change: &Change) -> String {
+    let object = &*change.object;
+    let kind = kind_word(object.kind);
+    let name = match object {
+        Object { name, id, .. } if name.is_empty() || name == id => id.clone(),
+        Object { kind: Kind::Service | Kind::Check, name, id, .. } => format!("{name} ({id})"),
+        Object { name, .. } => name.clone(),
+    };
+    let is_in_catalog = !object.node.is_empty();
+    let drained = if object.name.is_empty() { &object.node } else { &object.name };
+    match change.action {
+        Action::Created if is_of_maintenance(object) => t!("maintenance enabled: {name}", name = drained),
+        Action::Deleted if is_of_maintenance(object) => t!("maintenance disabled: {name}", name = drained),
+        Action::Created if object.kind == Kind::Service => t!("service registered: {name}", name),
+        Action::Deleted if object.kind == Kind::Service => t!("service deregistered: {name}", name),
+        Action::Created if is_in_catalog => t!("{kind} registered: {name}", kind, name),
+        Action::Deleted if is_in_catalog => t!("{kind} deregistered: {name}", kind, name),
+        Action::Created => t!("{kind} created: {name}", kind, name),
+        Action::Updated => t!("{kind} updated: {name}", kind, name),
+        Action::Written => t!("{kind} written: {name}", kind, name),
+        Action::Deleted => t!("{kind} deleted: {name}", kind, name),
+    }
+}
+
+/// Whether a field of a change has a value that passes a filter's test.
+pub(crate) fn has(change: &Change, field: &str, test: &dyn Fn(&str) -> bool) -> bool {
+    let object = &*change.object;
+    match field {
+        "name" | "object" => test(&label(object)) || test(&object.name) || test(&object.id),
+        "id" => test(&object.id),
+        "action" => test(action_word(change)),
+        "author" => change.authors().any(|author| test(&author.description) || test(&author.accessor_id)),
+        _ => false,
+    }
+}
+
+pub(crate) fn kind_word(kind: Kind) -> &'static str {
+    match kind {
+        Kind::Node => "node",
+        Kind::Service => "service",
+        Kind::Check => "check",
+        Kind::Key => "key",
+        Kind::Token => "token",
+        Kind::Policy => "policy",
+        Kind::Role => "role",
+    }
+}
+
+fn is_of_maintenance(object: &Object) -> bool {
+    object.kind == Kind::Check && is_maintenance(&object.id)
+}
+
+pub(crate) fn action_word(Change { object, action, .. }: &Change) -> &'static str {
+    let is_in_catalog = !object.node.is_empty();
+    match action {
+        Action::Created if is_of_maintenance(object) => "enabled",
+        Action::Deleted if is_of_maintenance(object) => "disabled",
+        Action::Created if is_in_catalog => "registered",
+        Action::Deleted if is_in_catalog => "deregistered",
+        Action::Created => "created",
+        Action::Updated => "updated",
+        Action::Written => "written",
+        Action::Deleted => "deleted",
+    }
+}
+
+pub(crate) fn label(Object { kind, id, name, node }: &Object) -> String {
+    match kind {
+        Kind::Service | Kind::Check if id.contains(name) => t!("{id} on {node}", id, node),
+        Kind::Service | Kind::Check => t!("{id} on {node}", id = format!("{name}/{id}"), node),
+        _ if name.is_empty() => id.clone(),
+        _ => name.clone(),
+    }
+}
+
+/// The last author, with the number of other authors: `deploy bot +2`.
+pub(crate) fn authors(change: &Change) -> Option<String> {
+    let last = change.author.as_deref().map(author_name);
+    match change.earlier_authors.len() {
+        0 => last.map(str::to_owned),
+        others => Some(format!("{} +{others}", last.unwrap_or("?"))),
+    }
+}
+
+fn author_name(author: &Author) -> &str {
+    if author.description.is_empty() { &author.accessor_id } else { &author.description }
+}

@@ -1,0 +1,150 @@
+//! An instance of a service, with its checks.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use shared_cluster::health::{Health, is_maintenance};
+use shared_go::addr::host_optional_port;
+use shared_i18n::t;
+
+use super::check::{Check, CheckDefinition};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InstanceCheck {
+    pub id: String,
+    pub name: String,
+    /// Whether this is a check of the node, not of this service.
+    pub is_node_check: bool,
+    /// Check type such as `http` or `ttl`; empty if unknown.
+    pub kind: String,
+    pub health: Health,
+    /// The status word as the agent has sent it.
+    pub status: String,
+    pub output: String,
+    pub notes: String,
+    pub definition: CheckDefinition,
+}
+
+impl InstanceCheck {
+    /// Converts a check from the list of all checks. That list lacks type and definition, so they are taken from
+    /// `earlier`, the same check in a previous response about its instance.
+    pub(crate) fn of(check: &Check, earlier: Option<&Self>) -> Self {
+        let failure = check.failure.as_deref();
+        let output = format!("{}{}", check.output, failure.map_or("", |it| &it.more_output));
+        let whole =
+            earlier.filter(|it| it.status == check.status && !output.is_empty() && it.output.starts_with(&output));
+        Self {
+            id: check.id.clone(),
+            name: check.name.clone(),
+            is_node_check: check.service_id.is_empty(),
+            kind: earlier.map(|it| it.kind.clone()).unwrap_or_default(),
+            health: check.health,
+            status: check.status.clone(),
+            output: whole.map_or(output, |it| it.output.clone()),
+            notes: failure.map(|it| &it.notes).or(earlier.map(|it| &it.notes)).cloned().unwrap_or_default(),
+            definition: earlier.map(|it| it.definition.clone()).unwrap_or_default(),
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Instance {
+    pub node: String,
+    pub node_address: String,
+    pub id: String,
+    /// Address of the instance, or of its node if it has none.
+    pub address: String,
+    pub port: u64,
+    pub tags: Vec<String>,
+    pub meta: BTreeMap<String, String>,
+    /// DNS weights while passing and while warning.
+    pub weights: (u64, u64),
+    pub tag_override: bool,
+    /// The checks of the instance and of its node, worst first.
+    pub checks: Vec<InstanceCheck>,
+}
+
+impl Instance {
+    pub fn key(&self) -> InstanceKey {
+        (self.node.clone(), self.id.clone())
+    }
+
+    pub fn listed(&self) -> ListedInstance {
+        let own = self.checks.iter().filter(|check| !check.is_node_check);
+        ListedInstance::new(self.key(), own.map(|check| check.id.as_str()))
+    }
+
+    /// Whether address, tags and weights are known. A past moment may have only the checks of an instance.
+    pub fn has_registration(&self) -> bool {
+        !self.address.is_empty()
+    }
+
+    pub fn health(&self) -> Health {
+        self.checks.first().map_or(Health::Passing, |check| check.health)
+    }
+
+    /// Whether the instance or its node is in maintenance mode.
+    pub fn is_in_maintenance(&self) -> bool {
+        self.checks.iter().any(|check| is_maintenance(&check.id))
+    }
+
+    pub fn status(&self) -> &str {
+        match self.checks.first() {
+            _ if self.is_in_maintenance() => "maint",
+            Some(check) => &check.status,
+            None => "passing",
+        }
+    }
+
+    /// The worst check, which determines the health. Service checks take precedence over node checks.
+    pub fn deciding_check(&self) -> Option<&InstanceCheck> {
+        self.checks.first()
+    }
+
+    /// A sentence that says whether DNS returns this instance of the service, and if not, why.
+    pub fn in_dns(&self, service: &str) -> String {
+        let check = self.checks.iter().find(|check| is_maintenance(&check.id)).or(self.deciding_check());
+        let Some(check) = check.filter(|check| check.health != Health::Passing) else {
+            return match service.chars().find(|c| !c.is_ascii_alphanumeric() && !"-_".contains(*c)) {
+                Some(bad) => t!("not returned: '{bad}' in the name of the service is invalid in DNS", bad),
+                None => {
+                    t!("returned for {service}.service.consul; with ACLs, if the default token may read it", service)
+                }
+            };
+        };
+        let name = &check.name;
+        match check.health {
+            _ if is_maintenance(&check.id) => t!("not returned: in maintenance, which M ends").to_owned(),
+            Health::Critical if check.is_node_check => {
+                t!("not returned: the check {name} of its node is critical", name)
+            }
+            Health::Critical => t!("not returned: its check {name} is critical", name),
+            _ => t!("returned unless dns_config.only_passing is set: its check {name} does not pass", name),
+        }
+    }
+
+    pub fn host_port(&self) -> String {
+        host_optional_port(&self.address, self.port)
+    }
+}
+
+/// Node name and service ID.
+pub type InstanceKey = (String, String);
+
+/// An instance in the last response about its service.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ListedInstance {
+    pub(crate) key: InstanceKey,
+    /// Whether the instance had checks of its own. If so, it counts as gone when its checks are gone.
+    pub(crate) has_checks: bool,
+}
+
+impl ListedInstance {
+    pub fn new<'a>(key: InstanceKey, mut check_ids: impl Iterator<Item = &'a str>) -> Self {
+        Self { key, has_checks: check_ids.any(|id| !is_maintenance(id)) }
+    }
+
+    pub(crate) fn key(&self) -> (&str, &str) {
+        (&self.key.0, &self.key.1)
+    }
+}

@@ -1,0 +1,156 @@
+//! Applies catalog data to the cluster: services, instances and checks.
+
+use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::Value;
+use shared_api::health::HealthCheck;
+use shared_cluster::health::Health;
+use shared_cluster::wording::check_output;
+use shared_events::{CheckEvent, CheckState};
+use shared_time::WallTime;
+
+use super::log_entries::{self, StatusChange};
+use crate::cluster::Cluster;
+use crate::cluster::instances::arrange;
+use crate::messages::check::{Check, CheckDefinition, CheckKey};
+use crate::messages::instance::{Instance, InstanceCheck};
+use crate::messages::polled::{CheckAges, InstanceEntry};
+use crate::messages::{PollError, Source};
+
+pub(crate) fn services(cluster: &mut Cluster, mut services: BTreeMap<String, Vec<String>>) {
+    // Sort the tags, which Consul returns in random order.
+    services.values_mut().for_each(|tags| tags.sort_unstable());
+    cluster.services.replace(services);
+    // Store the known instances of the selected service in its row. They may have arrived before the list of service
+    // names, and are not requested again.
+    if cluster.instances.known && !cluster.is_past {
+        cluster.services.set_registrations(&cluster.instances.service, &cluster.instances.shared_rows());
+    }
+}
+
+/// Stores the instances of a service, and shows those of the selected one.
+pub(crate) fn instances(cluster: &mut Cluster, service: &str, rows: Arc<Vec<Instance>>) {
+    cluster.services.set_registrations(service, &rows);
+    if cluster.instances.service == service {
+        cluster.instances.replace(rows);
+    }
+}
+
+pub(crate) fn instance_rows(entries: Vec<InstanceEntry>) -> Arc<Vec<Instance>> {
+    arrange(entries.into_iter().map(instance).collect())
+}
+
+fn instance(entry: InstanceEntry) -> Instance {
+    let InstanceEntry { node, service, checks } = entry;
+    let address = if service.address.is_empty() { node.address.clone() } else { service.address };
+    Instance {
+        node: node.node,
+        node_address: node.address,
+        id: service.id,
+        address,
+        port: service.port,
+        tags: service.tags.unwrap_or_default(),
+        meta: service.meta.unwrap_or_default(),
+        weights: (service.weights.passing, service.weights.warning),
+        tag_override: service.enable_tag_override,
+        checks: checks.unwrap_or_default().into_iter().map(instance_check).collect(),
+    }
+}
+
+fn instance_check(check: HealthCheck) -> InstanceCheck {
+    InstanceCheck {
+        definition: definition(&serde_json::from_str(&check.definition.0).unwrap_or_default()),
+        id: check.check_id,
+        name: check.name,
+        is_node_check: check.service_id.is_empty(),
+        kind: check.kind,
+        health: Health::parse(&check.status),
+        status: check.status,
+        output: check_output::masked(&check.output),
+        notes: check.notes,
+    }
+}
+
+/// Check definition from the catalog. Consul 1.8 stores none there.
+fn definition(definition: &Value) -> CheckDefinition {
+    let text = |name: &str| definition.get(name).and_then(Value::as_str).unwrap_or_default();
+    let ms = |name: &str| {
+        let span = shared_go::duration::parse(text(name)).ok().filter(|span| *span > Duration::ZERO)?;
+        u64::try_from(span.as_millis()).ok()
+    };
+    let target = ["HTTP", "TCP", "GRPC", "AliasService", "AliasNode"].into_iter().map(text).find(|it| !it.is_empty());
+    let script = || {
+        let words = definition.get("ScriptArgs").and_then(Value::as_array)?;
+        Some(words.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(" "))
+    };
+    CheckDefinition {
+        target: target.map(shared_go::url::masked).or_else(script).unwrap_or_default(),
+        interval_ms: ms("Interval"),
+        timeout_ms: ms("Timeout"),
+        ttl_ms: ms("TTL"),
+        deregister_ms: ms("DeregisterCriticalServiceAfter"),
+    }
+}
+
+pub(crate) fn apply_check_diff(cluster: &mut Cluster, at: WallTime, changed: Vec<Arc<Check>>, removed: &[CheckKey]) {
+    let mut outdated: HashSet<_> = removed.iter().map(|(node, id)| (node, id)).collect();
+    outdated.extend(changed.iter().map(|check| (&check.node, &check.id)));
+    let kept = cluster.checks.rows().iter().filter(|old| !outdated.contains(&(&old.node, &old.id)));
+    let mut rows: Vec<_> = kept.cloned().collect();
+    rows.extend(changed);
+    checks(cluster, at, rows);
+}
+
+pub(crate) fn checks(cluster: &mut Cluster, at: WallTime, rows: Vec<Arc<Check>>) {
+    let drained = Arc::clone(&cluster.checks.maintenance);
+    let changed = cluster.checks.replace(rows, at);
+    if cluster.checks.maintenance != drained {
+        cluster.members.table.invalidate();
+    }
+    cluster.services.recount();
+    // Sort the instances again, because they can be ordered by the time of their last change.
+    cluster.instances.table.invalidate();
+    for (check, before) in changed {
+        let change =
+            StatusChange { subject: check.subject(), before: &before, status: &check.status, output: check.cause() };
+        cluster.event_log.push(log_entries::status_change(at, &check.node, &change));
+    }
+}
+
+pub(crate) fn check_ages(cluster: &mut Cluster, ages: &CheckAges) {
+    cluster.checks.date(ages);
+    // Sort the instances again, because they can be ordered by the time of their last change.
+    cluster.instances.table.invalidate();
+}
+
+/// Stores the definition of a check from an event. Its status comes from the catalog.
+pub(crate) fn check_event(cluster: &mut Cluster, node: &str, event: &CheckEvent) {
+    let state = event.state();
+    let definition = (!matches!(event, CheckEvent::Deregistered(_))).then(|| reported_definition(state));
+    cluster.checks.set_agent_definition(node, &state.check_id, definition);
+}
+
+/// Stores all check definitions that a node's agent reports.
+pub(crate) fn agent_checks(cluster: &mut Cluster, node: &str, checks: &[CheckState]) {
+    cluster.checks.clear_agent_definitions(node);
+    for state in checks {
+        cluster.checks.set_agent_definition(node, &state.check_id, Some(reported_definition(state)));
+    }
+}
+
+fn reported_definition(state: &CheckState) -> CheckDefinition {
+    let CheckState { interval_ms, timeout_ms, ttl_ms, deregister_after_ms, .. } = *state;
+    CheckDefinition {
+        target: state.target.clone().unwrap_or_default(),
+        interval_ms,
+        timeout_ms,
+        ttl_ms,
+        deregister_ms: deregister_after_ms,
+    }
+}
+
+pub(crate) fn offers_instances(cluster: &Cluster) -> bool {
+    cluster.poll_errors.get(&Source::Instances) != Some(&PollError::NotOffered)
+}

@@ -1,0 +1,111 @@
+//! Member changes from events, polling and log lines. Each is written to the event log and to the member's own
+//! history in the same words.
+
+use shared_cluster::mark::Mark;
+use shared_cluster::member::{self, status_word};
+use shared_cluster::wording::member_text::{self, MemberChangeText, pool_suffix};
+use shared_events::{Cause, MemberEvent, MemberReport, MemberState, MemberStatus, Pool, Provenance};
+use shared_i18n::t;
+use shared_time::WallTime;
+
+use super::{leadership, log_entries};
+use crate::cluster::Cluster;
+use crate::cluster::member::{Member, MemberChange, Suspicion};
+use crate::messages::Source;
+
+/// Applies a member event of the stream. If `is_logged` is set, another agent has reported the event before, so it is
+/// not logged again.
+pub(crate) fn event(cluster: &mut Cluster, time: WallTime, from: &str, event: MemberEvent, is_logged: bool) {
+    let change = member_text::change(&event);
+    if let (Some(change), false, false) = (&change, is_logged, cluster.is_loading_snapshot) {
+        log_entries::member_event(cluster, time, from, &event, change);
+    }
+    let MemberReport { state, provenance } = event.report().clone();
+    let pool = state.pool;
+    let name = state.name.clone();
+    match event {
+        MemberEvent::Reaped(_) => return cluster.members.remove(pool, &name),
+        // A rejected node, or one whose name conflicts, is not a member.
+        MemberEvent::Rejected(_) | MemberEvent::Conflict(_) => return,
+        MemberEvent::Present(_) => {
+            let suspicion = suspicion(time, &state, &provenance);
+            // The event has the time of the agent's last report about the member. For a failed or left member, that is
+            // when its status changed. For a live member it may be the agent's own start or a change of tags, so it
+            // gives only a lower bound of the age.
+            if matches!(state.status, MemberStatus::Failed | MemberStatus::Left) {
+                cluster.members.put(state, Some(time));
+            } else {
+                cluster.members.put_found(state, time);
+            }
+            cluster.members.set_suspicion(pool, &name, suspicion);
+            return;
+        }
+        _ => {}
+    }
+    let is_server = pool == Pool::Lan && member::is_server(&state);
+    if is_server && matches!(state.status, MemberStatus::Failed | MemberStatus::Left) {
+        leadership::gone_by_gossip(cluster, time, &name, state.status);
+    }
+    if pool == Pool::Lan {
+        let is_refuted = matches!(event, MemberEvent::Refuted(_));
+        cluster.network.observe(time, &state, &provenance, is_refuted);
+    }
+    let suspicion = suspicion(time, &state, &provenance);
+    cluster.members.put(state, Some(time));
+    cluster.members.set_suspicion(pool, &name, suspicion);
+    if let Some(change) = change.filter(|_| !event.changes_only_tags()) {
+        let MemberChangeText { mark, word, text } = change;
+        let change = MemberChange { at: time, mark, word: word.to_owned(), text };
+        let note = (!change.text.is_empty()).then(|| change.sentence());
+        cluster.members.set_note(pool, &name, note);
+        cluster.members.record_change(pool, &name, change);
+    }
+}
+
+fn suspicion(time: WallTime, state: &MemberState, provenance: &Provenance) -> Option<Suspicion> {
+    (state.status == MemberStatus::Suspect).then(|| Suspicion {
+        by: provenance.suspected_by.clone(),
+        confirmations: provenance.confirmations.unwrap_or(0),
+        expected: provenance.expected.unwrap_or(0),
+        is_refused: provenance.cause == Some(Cause::Refused),
+        fails_at: provenance.fails_in_ms.map(|ms| later(time, ms)),
+    })
+}
+
+fn later(time: WallTime, ms: u64) -> WallTime {
+    WallTime::from_micros(time.micros().saturating_add(i64::try_from(ms.saturating_mul(1_000)).unwrap_or(i64::MAX)))
+}
+
+/// Records a status change found by polling. `before` is `None` for a new member.
+pub(crate) fn status_polled(cluster: &mut Cluster, at: WallTime, pool: Pool, name: &str, before: Option<MemberStatus>) {
+    let Some(member) = cluster.members.find(pool, name) else { return };
+    let state = member.state.clone();
+    let status = state.status;
+    let word = match (before, status) {
+        (None, MemberStatus::Alive) => "joined",
+        (Some(MemberStatus::Failed | MemberStatus::Left), MemberStatus::Alive) => "rejoined",
+        (_, status) => status_word(status),
+    };
+    let text = before.map_or(String::new(), |before| t!("was {status}", status = status_word(before)));
+    cluster.members.record_change(pool, name, MemberChange { at, mark: status.into(), word: word.to_owned(), text });
+    // Log the change here only for the WAN pool, or if the agent's log cannot be read. Otherwise that log reports the
+    // same change, together with its cause.
+    if pool == Pool::Wan || cluster.poll_errors.contains_key(&Source::Monitor) {
+        let reporter = cluster.agent_node().to_owned();
+        let pool = pool_suffix(pool);
+        log_entries::member(cluster, at, &reporter, &state, Mark::from(status), format!("{name}{pool} {word}"));
+    }
+}
+
+/// Logs that a member is no longer listed.
+pub(crate) fn unlisted(cluster: &mut Cluster, at: WallTime, member: &Member) {
+    let reporter = cluster.agent_node().to_owned();
+    let pool = pool_suffix(member.state.pool);
+    let text = t!("{name}{pool} is no longer listed", name = member.state.name, pool);
+    log_entries::member(cluster, at, &reporter, &member.state, Mark::Quiet, text);
+}
+
+/// Records a change of a LAN member from a log line.
+pub(crate) fn log_line(cluster: &mut Cluster, of: &str, at: WallTime, mark: Mark, word: &str, text: String) {
+    cluster.members.record_change(Pool::Lan, of, MemberChange { at, mark, word: word.to_owned(), text });
+}
