@@ -10,7 +10,7 @@ struct Layers {
     order: &'static [&'static str],
 }
 
-const LAYERS: [Layers; 3] = [
+const LAYERS: [Layers; 5] = [
     Layers {
         folder: "agent/api/http/src/",
         module: "crate::",
@@ -26,6 +26,30 @@ const LAYERS: [Layers; 3] = [
         module: "crate::requests::",
         order: &["consul", "calls", "writes", "wire", "operations"],
     },
+    Layers {
+        folder: "console/client/src/",
+        module: "crate::",
+        order: &["base", "reach", "follow", "objects", "history", "inquiry", "plan", "jobs", "session"],
+    },
+    Layers {
+        folder: "console/ui/src/",
+        module: "crate::",
+        order: &[
+            "text", "messages", "table", "cluster", "observe", "widget", "model", "panes", "subjects", "keymap",
+            "update", "view",
+        ],
+    },
+];
+/// The imports that run backwards, each with its file. ARCHITECTURE.md gives the reasons.
+const BACKWARDS: [(&str, &str); 8] = [
+    ("console/ui/src/messages/list_response.rs", "use crate::model::kind::ObjectKind;"),
+    ("console/ui/src/model/actions/mod.rs", "use crate::subjects::actions::{AnyAction, definition};"),
+    ("console/ui/src/model/dialog.rs", "use crate::subjects::actions::AnyAction;"),
+    ("console/ui/src/model/kind/mod.rs", "use crate::subjects::KINDS;"),
+    ("console/ui/src/model/operation.rs", "use crate::subjects::actions::AnyAction;"),
+    ("console/ui/src/panes/navigation.rs", "use crate::update::refresh_derived;"),
+    ("console/ui/src/subjects/instances/view.rs", "use crate::keymap::TABLE;"),
+    ("console/ui/src/subjects/object/mod.rs", "use crate::keymap::{Binding, TABLE, Valid};"),
 ];
 /// Modules at the root of a package that support tests, and stand outside of the order.
 const TEST_MODULES: [&str; 2] = ["tests", "testing"];
@@ -79,7 +103,16 @@ fn is_separator(letter: char) -> bool {
 }
 
 fn breaches(file: &str, text: &str) -> Vec<String> {
-    LAYERS.iter().flat_map(|layers| layers.breaches(file, text)).collect()
+    let mut text = text.to_owned();
+    let mut found = Vec::new();
+    for (_, import) in BACKWARDS.iter().filter(|(listed, _)| *listed == file) {
+        if !text.contains(import) {
+            found.push(format!("{file}: `{import}` has gone: remove it from BACKWARDS"));
+        }
+        text = text.replacen(import, "", 1);
+    }
+    found.extend(LAYERS.iter().flat_map(|layers| layers.breaches(file, &text)));
+    found
 }
 
 #[test]
@@ -90,6 +123,9 @@ fn a_folder_uses_only_those_before_it() {
             let layer = format!("{folder}{layer}/");
             assert!(files.iter().any(|(file, _)| file.starts_with(&layer)), "{layer} does not exist");
         }
+    }
+    for (listed, _) in BACKWARDS {
+        assert!(files.iter().any(|(file, _)| file == listed), "{listed} does not exist");
     }
     let found: Vec<String> = files.iter().flat_map(|(file, text)| breaches(file, text)).collect();
     assert!(found.is_empty(), "{} violations:\n{}", found.len(), found.join("\n"));
@@ -120,6 +156,15 @@ fn a_later_layer_is_found_by_any_path() {
     check(call, "super::super::writes", &["writes"]);
     check("agent/cluster/backend/src/requests/reply.rs", "super::calls::Read", &["calls"]);
     check("agent/cluster/backend/src/server/mod.rs", "super::routing::route", &["routing"]);
+}
+
+#[test]
+fn only_the_listed_import_may_run_backwards_and_it_must_exist() {
+    let file = "console/ui/src/model/kind/mod.rs";
+    check(file, "crate::subjects::KINDS", &[]);
+    check(file, "crate::subjects::KINDS;\nuse crate::subjects::members", &["subjects"]);
+    check(file, "crate::cluster::Cluster", &["use crate::subjects::KINDS;"]);
+    check("console/ui/src/model/place.rs", "crate::subjects::KINDS", &["subjects"]);
 }
 
 #[test]
