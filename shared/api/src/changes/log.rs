@@ -1,10 +1,13 @@
-//! Keeps the changes of the last hour in bounded memory, and folds repetitions. Servers and consoles have one each.
+//! Keeps the changes of the last hour in bounded memory. Servers and consoles have one such log each.
+//!
+//! Each change has an entry of its own, except for the writes of a key that one author writes constantly.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::sync::Arc;
 
 use shared_time::WallTime;
 
-use super::{Change, ChangeKey, Kind};
+use super::{Action, Change, Kind, Object};
 
 /// The time for which a change is kept after its last repetition.
 pub const WINDOW_US: i64 = 3_600_000_000;
@@ -13,7 +16,13 @@ pub const WINDOW_US: i64 = 3_600_000_000;
 const GROUP_BYTES_MAX: usize = 2 << 20;
 /// The memory of a change without its texts.
 const CHANGE_BYTES: usize = 400;
-const EARLIER_AUTHORS_MAX: usize = 3;
+/// A key is written constantly from this many writes in a row by one author, none later than [`PAUSE_US_MAX`] after
+/// the one before.
+const CONSTANT_WRITES_MIN: u64 = 10;
+const PAUSE_US_MAX: u64 = 60_000_000;
+/// A full group first drops the changes that their object has had this many changes after, so that a busy object
+/// cannot push out the others.
+const OBJECT_SHARE: usize = 16;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ChangeLog {
@@ -25,19 +34,30 @@ pub struct ChangeLog {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Group {
     by_position: BTreeMap<u64, Change>,
-    positions: HashMap<ChangeKey, u64>,
+    /// The positions of each object's changes, oldest first.
+    by_object: HashMap<Arc<Object>, VecDeque<u64>>,
+    /// The positions of the changes beyond their object's [`OBJECT_SHARE`].
+    surplus: BTreeSet<u64>,
     bytes: usize,
 }
 
 impl ChangeLog {
-    /// Adds a change, and folds an earlier one with its key into it.
-    pub fn record(&mut self, change: Change) {
-        self.insert(change, fold);
+    /// Adds a change that has just happened.
+    pub fn record(&mut self, mut change: Change) {
+        let group = self.group(&change);
+        let mut replaced = group.fold_constant_writes(&mut change);
+        // A transaction that changes an object twice in the same way is one change.
+        let of_command = group.newest(&change.object).take_while(|(_, earlier)| earlier.index == change.index);
+        replaced.extend(of_command.filter(|(_, earlier)| change.covers(earlier)).map(|(position, _)| position));
+        self.insert(change, replaced);
     }
 
-    /// Adds a change that another log has folded already.
+    /// Adds an entry of another log, in place of those that it [covers](Change::covers).
     pub fn replace(&mut self, change: Change) {
-        self.insert(change, |_, _| {});
+        let group = self.group(&change);
+        let recent = group.newest(&change.object).take_while(|(_, earlier)| earlier.time >= change.first_time);
+        let replaced = recent.filter(|(_, earlier)| change.covers(earlier)).map(|(position, _)| position).collect();
+        self.insert(change, replaced);
     }
 
     /// Drops the changes that are older than an hour.
@@ -58,53 +78,101 @@ impl ChangeLog {
         self.dropped_until
     }
 
-    fn insert(&mut self, mut change: Change, merge: fn(&mut Change, &Change)) {
+    fn group(&mut self, change: &Change) -> &mut Group {
         let [catalog, keys, acls] = &mut self.groups;
-        let group = match change.object.kind {
+        match change.object.kind {
             Kind::Node | Kind::Service | Kind::Check => catalog,
             Kind::Key => keys,
             Kind::Token | Kind::Policy | Kind::Role => acls,
-        };
-        group.expire(change.time);
-        let earlier = group.positions.insert(change.key(), self.next_position);
-        if let Some(earlier) = earlier.and_then(|position| group.by_position.remove(&position)) {
-            group.bytes -= bytes(&earlier);
-            merge(&mut change, &earlier);
-            // Shares the earlier change's object, which the map of positions keeps in memory anyway.
-            change.object = earlier.object;
         }
-        group.bytes += bytes(&change);
-        group.by_position.insert(self.next_position, change);
+    }
+
+    fn insert(&mut self, change: Change, replaced: Vec<u64>) {
+        let position = self.next_position;
         self.next_position += 1;
-        while group.bytes > GROUP_BYTES_MAX
-            && let Some(dropped) = group.pop_oldest()
-        {
-            self.dropped_until = self.dropped_until.max(Some(dropped.time));
+        let time = change.time;
+        let group = self.group(&change);
+        group.push(position, change);
+        for position in replaced {
+            group.remove(position);
         }
+        group.expire(time);
+        let dropped_until = group.make_room();
+        self.dropped_until = self.dropped_until.max(dropped_until);
     }
 }
 
 impl Group {
+    /// The changes of an object with their positions, newest first.
+    fn newest(&self, object: &Object) -> impl Iterator<Item = (u64, &Change)> + use<'_> {
+        let positions = self.by_object.get(object).into_iter().flatten().rev();
+        positions.filter_map(|position| Some((*position, self.by_position.get(position)?)))
+    }
+
+    /// Folds the preceding writes into this one if its author writes the key constantly, and returns their positions.
+    fn fold_constant_writes(&self, change: &mut Change) -> Vec<u64> {
+        let mut positions = Vec::new();
+        let mut count = change.count;
+        let mut first_time = change.first_time;
+        for (position, earlier) in self.newest(&change.object) {
+            let are_writes = change.action == Action::Written && earlier.action == Action::Written;
+            if !are_writes || earlier.author != change.author || first_time.micros_since(earlier.time) > PAUSE_US_MAX {
+                break;
+            }
+            positions.push(position);
+            count = count.saturating_add(earlier.count);
+            first_time = earlier.first_time;
+        }
+        if count < CONSTANT_WRITES_MIN {
+            return Vec::new();
+        }
+        change.count = count;
+        change.first_time = first_time;
+        positions
+    }
+
+    fn push(&mut self, position: u64, mut change: Change) {
+        let entry = self.by_object.entry(change.object);
+        change.object = Arc::clone(entry.key());
+        let positions = entry.or_default();
+        positions.push_back(position);
+        self.surplus.extend(positions.iter().nth_back(OBJECT_SHARE));
+        self.bytes += bytes(&change);
+        self.by_position.insert(position, change);
+    }
+
+    fn remove(&mut self, position: u64) -> Option<Change> {
+        let change = self.by_position.remove(&position)?;
+        self.surplus.remove(&position);
+        self.bytes -= bytes(&change);
+        let positions = self.by_object.get_mut(&change.object)?;
+        positions.remove(positions.binary_search(&position).ok()?);
+        if positions.is_empty() {
+            self.by_object.remove(&change.object);
+        } else if positions.len() * 4 < positions.capacity() {
+            positions.shrink_to(positions.len() * 2);
+        }
+        Some(change)
+    }
+
     fn expire(&mut self, now: WallTime) {
-        let is_expired = |change: &Change| now.micros().saturating_sub(change.time.micros()) > WINDOW_US;
-        while self.by_position.values().next().is_some_and(is_expired) {
-            self.pop_oldest();
+        while let Some((position, oldest)) = self.by_position.first_key_value()
+            && now.micros().saturating_sub(oldest.time.micros()) > WINDOW_US
+        {
+            self.remove(*position);
         }
     }
 
-    fn pop_oldest(&mut self) -> Option<Change> {
-        let (_, oldest) = self.by_position.pop_first()?;
-        self.positions.remove(&oldest.key());
-        self.bytes -= bytes(&oldest);
-        Some(oldest)
+    /// Drops changes until the group is within its limit, and returns the time of the newest of them.
+    fn make_room(&mut self) -> Option<WallTime> {
+        let mut dropped_until = None;
+        while self.bytes > GROUP_BYTES_MAX
+            && let Some(position) = self.surplus.first().or_else(|| self.by_position.keys().next()).copied()
+        {
+            dropped_until = dropped_until.max(self.remove(position).map(|dropped| dropped.time));
+        }
+        dropped_until
     }
-}
-
-fn fold(change: &mut Change, earlier: &Change) {
-    change.count = change.count.saturating_add(earlier.count);
-    change.first_time = earlier.first_time;
-    let others = earlier.authors().filter(|author| change.author.as_ref() != Some(author));
-    change.earlier_authors = others.take(EARLIER_AUTHORS_MAX).cloned().collect();
 }
 
 fn bytes(change: &Change) -> usize {
@@ -114,10 +182,7 @@ fn bytes(change: &Change) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use super::*;
-    use crate::changes::{Action, Object};
     use crate::kv_history::Author;
 
     fn at(second: u32) -> WallTime {
@@ -128,24 +193,51 @@ mod tests {
         Change::new(Object::key(key), Action::Written, second.into(), at(second))
     }
 
-    fn lines(log: &ChangeLog, after: u64) -> Vec<String> {
-        log.after(after).iter().map(|change| format!("{} {}x", change.object.id, change.count)).collect()
+    fn by(author: &str, change: Change) -> Change {
+        Change { author: Some(Arc::new(Author { accessor_id: author.to_owned(), ..Author::default() })), ..change }
+    }
+
+    fn lines(log: &ChangeLog) -> Vec<String> {
+        log.after(0).iter().map(|change| format!("{} {}x", change.object.id, change.count)).collect()
+    }
+
+    /// Checks the counts of a server's log, and that a reader who follows it after each change has the same entries.
+    #[track_caller]
+    fn check(changes: impl IntoIterator<Item = Change>, counts: &[u64]) {
+        let mut log = ChangeLog::default();
+        let mut reader = ChangeLog::default();
+        for change in changes {
+            let after = change.index - 1;
+            log.record(change);
+            log.after(after).into_iter().for_each(|change| reader.replace(change));
+        }
+        assert_eq!(log.after(0).iter().map(|change| change.count).collect::<Vec<_>>(), counts);
+        assert_eq!(reader.after(0), log.after(0));
     }
 
     #[test]
-    fn a_busy_key_is_one_change_that_keeps_its_other_authors() {
+    fn only_a_key_that_one_author_writes_constantly_is_folded() {
+        let bot = |second| by("bot", written("a", second));
+        let deleted = |second| Change { action: Action::Deleted, ..bot(second) };
+        let instance = Arc::new(Object::on_node(Kind::Service, "n1", "web", "web"));
+        let updated = |second| Change { object: Arc::clone(&instance), action: Action::Updated, ..bot(second) };
+        check([by("ann", written("a", 1)), bot(2), by("ann", written("a", 3))], &[1; 3]);
+        check((1..=9).map(bot), &[1; 9]);
+        check((1..=50).map(bot), &[50]);
+        check((1..=12).map(|round| bot(round * 61)), &[1; 12]);
+        check((1..=12).map(updated), &[1; 12]);
+        check((1..=30).map(|second| if second == 13 { deleted(second) } else { bot(second) }), &[12, 1, 17]);
+        check((1..=30).map(|second| if second == 13 { written("a", second) } else { bot(second) }), &[12, 1, 17]);
+        check((1..=12).chain([100, 101]).map(bot), &[12, 1, 1]);
+    }
+
+    #[test]
+    fn a_transaction_has_one_change_for_each_object_and_action() {
         let mut log = ChangeLog::default();
-        for (second, (key, author)) in (1..).zip([("a", "bot"), ("a", "ann"), ("b", "ann"), ("a", "bot"), ("a", "bot")])
-        {
-            let author = Some(Arc::new(Author { accessor_id: author.to_owned(), ..Author::default() }));
-            log.record(Change { author, ..written(key, second) });
+        for action in [Action::Written, Action::Deleted, Action::Written] {
+            log.record(Change { action, ..written("a", 1) });
         }
-        assert_eq!(lines(&log, 0), ["b 1x", "a 4x"]);
-        let [busy] = log.after(3).try_into().expect("one change");
-        assert_eq!((busy.first_time, busy.time), (at(1), at(5)));
-        assert!(busy.authors().map(|author| &author.accessor_id).eq(["bot", "ann"]));
-        log.replace(busy);
-        assert_eq!(lines(&log, 0), ["b 1x", "a 4x"]);
+        assert!(log.after(0).iter().map(|change| change.action).eq([Action::Deleted, Action::Written]));
     }
 
     #[test]
@@ -154,9 +246,9 @@ mod tests {
         for change in [written("a", 1), written("b", 2), written("a", 3_602)] {
             log.record(change);
         }
-        assert_eq!(lines(&log, 0), ["b 1x", "a 1x"]);
+        assert_eq!(lines(&log), ["b 1x", "a 1x"]);
         log.expire(at(3_603));
-        assert_eq!(lines(&log, 0), ["a 1x"]);
+        assert_eq!(lines(&log), ["a 1x"]);
         assert_eq!(log.dropped_until(), None);
     }
 
@@ -165,9 +257,23 @@ mod tests {
         let mut log = ChangeLog::default();
         log.record(Change::new(Object::of_acl(Kind::Token, "t".to_owned(), ""), Action::Created, 1, at(1)));
         (0..10_000).for_each(|number| log.record(written(&number.to_string(), 2)));
-        let kept = lines(&log, 0);
+        let kept = lines(&log);
         assert!(kept.len() <= GROUP_BYTES_MAX / CHANGE_BYTES);
         assert_eq!([&kept[0], &kept[kept.len() - 1]], ["t 1x", "9999 1x"]);
+        assert_eq!(log.dropped_until(), Some(at(2)));
+    }
+
+    #[test]
+    fn a_contested_key_is_bounded_and_keeps_the_others() {
+        let mut log = ChangeLog::default();
+        log.record(written("before", 1));
+        for (index, author) in (2..20_000).zip(["ann", "bot"].into_iter().cycle()) {
+            log.record(Change { index, ..by(author, written("contested", 2)) });
+        }
+        log.record(Change { index: 20_000, ..written("after", 3) });
+        let kept = lines(&log);
+        assert!(kept.len() <= GROUP_BYTES_MAX / CHANGE_BYTES);
+        assert_eq!([&kept[0], &kept[1], &kept[kept.len() - 1]], ["before 1x", "contested 1x", "after 1x"]);
         assert_eq!(log.dropped_until(), Some(at(2)));
     }
 }

@@ -30,7 +30,8 @@ pub struct RecentChanges {
     pub changes: Vec<Change>,
 }
 
-/// One action on one object, with its repetitions. Index, time and author are those of the last one.
+/// One action on one object, or the writes of a key that one author writes constantly. Index and time are then those of
+/// the last write.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Change {
@@ -41,7 +42,7 @@ pub struct Change {
     pub count: u64,
     pub first_time: WallTime,
     pub author: Option<Arc<Author>>,
-    /// The latest other authors of the repetitions.
+    /// Empty, except from servers of 0.7.0: they fold all repetitions, and name the latest other authors here.
     pub earlier_authors: Vec<Arc<Author>>,
 }
 
@@ -52,7 +53,14 @@ impl Change {
     }
 
     pub fn key(&self) -> ChangeKey {
-        (Arc::clone(&self.object), self.action)
+        (Arc::clone(&self.object), self.action, self.index)
+    }
+
+    /// Whether this entry stands for `earlier` too: it is the same, or has folded it.
+    pub fn covers(&self, earlier: &Self) -> bool {
+        let is_alike = self.object == earlier.object && self.action == earlier.action && self.author == earlier.author;
+        let is_folded = self.count > earlier.count && self.index > earlier.index;
+        is_alike && self.first_time <= earlier.first_time && (self.index == earlier.index || is_folded)
     }
 
     /// The authors of the change and of its repetitions, newest first.
@@ -61,8 +69,8 @@ impl Change {
     }
 }
 
-/// Changes with the same key are folded into one.
-pub type ChangeKey = (Arc<Object>, Action);
+/// Identifies a change: its object, its action and its index.
+pub type ChangeKey = (Arc<Object>, Action, u64);
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]

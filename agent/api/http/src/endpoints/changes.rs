@@ -4,8 +4,9 @@ use agent_backend::calls::health::{ListCheckAges, ListHealthChanges};
 use agent_backend::operations::changes::ListChanges;
 use axum::response::Response;
 use shared_api::changes::{Kind, Object};
+use shared_time::WallTime;
 
-use super::kv::history::{conflict, number};
+use super::kv::history::{conflict, invalid, number};
 use crate::handler::error::ErrorResponse;
 use crate::handler::request::ApiRequest;
 use crate::handler::response::{self, QueryMeta};
@@ -34,12 +35,18 @@ pub(crate) async fn checks(request: ApiRequest) -> Result<Response, ErrorRespons
     response::json_with_meta(&request, meta, &ages)
 }
 
-/// `/v1/changes/health`: lists the status changes of checks in the last hour.
+/// `/v1/changes/health`: lists the status changes of checks in the last hour, or those from a time on.
 pub(crate) async fn health(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    let from = match request.params.get("from") {
+        Some(text) => shared_go::time::parse(text)
+            .map(WallTime::from_micros)
+            .ok_or_else(|| invalid("from", "a time with its zone, as 2026-01-31T14:00:00Z"))?,
+        None => WallTime::default(),
+    };
     let reply = request.read(ListHealthChanges, request.read_params()?).await.map_err(conflict)?;
     let meta = QueryMeta::new(&reply);
     let mut recent = reply.answer;
-    recent.changes.retain(|change| !request.context.is_blocked(&checks_path(&change.node)));
+    recent.changes.retain(|change| change.time >= from && !request.context.is_blocked(&checks_path(&change.node)));
     response::json_with_meta(&request, meta, &recent)
 }
 

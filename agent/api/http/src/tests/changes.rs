@@ -1,7 +1,7 @@
 //! `/v1/changes`: authors, the cursor, and blocked endpoints. `access_control.rs` has the filter of the rows.
 
 use agent_store::command::{AssignClusterId, Command};
-use shared_api::changes::RecentChanges;
+use shared_api::changes::{HealthChanges, RecentChanges};
 
 use super::access_control::server;
 use super::test_server::TestServer;
@@ -24,13 +24,38 @@ async fn a_busy_key_is_one_change_whose_author_needs_acl_read() {
     let before = list(&server, 0, &writer).await;
     assert_eq!(before.changes, [], "the only key is blocked");
     assert!(before.filtered);
-    for value in ["1", "2", "3"] {
-        server.send("PUT /v1/kv/busy", value, &[("x-consul-token", &writer)]).await;
+    for value in 0..12 {
+        server.send("PUT /v1/kv/busy", &value.to_string(), &[("x-consul-token", &writer)]).await;
     }
     for (token, author) in [(&auditor, Some(&writer)), (&writer, None)] {
         let [change] = list(&server, before.index, token).await.changes.try_into().expect("one change");
-        assert_eq!((change.object.id.as_str(), change.count), ("busy", 3));
+        assert_eq!((change.object.id.as_str(), change.count), ("busy", 12));
         assert_eq!(change.author.as_ref().map(|author| &author.accessor_id), author);
     }
+    server.shut_down().await;
+}
+
+#[tokio::test]
+async fn the_changes_of_health_begin_at_the_given_time() {
+    let server = server().await;
+    let rules = r#"node_prefix "" { policy = "write" }"#;
+    let token = server.create_token(1 << 100, rules).await;
+    let headers = [("x-consul-token", token.as_str())];
+    for status in ["passing", "critical"] {
+        let check = format!(r#"{{"CheckID": "up", "Status": "{status}"}}"#);
+        let body = format!(r#"{{"Node": "far", "Address": "192.0.2.1", "Check": {check}}}"#);
+        server.send("PUT /v1/catalog/register", &body, &headers).await;
+    }
+    let body = server.send("GET /v1/changes/health", "", &headers).await.body;
+    let all: HealthChanges = serde_json::from_str(&body).expect("changes");
+    let last = all.changes.last().expect("a change");
+    for (from, expected) in
+        [(last.time, Some(last)), (shared_time::WallTime::from_micros(last.time.micros() + 1), None)]
+    {
+        let body = server.send(&format!("GET /v1/changes/health?from={from}"), "", &headers).await.body;
+        assert_eq!(serde_json::from_str::<HealthChanges>(&body).expect("changes").changes.last(), expected);
+    }
+    let refusal = server.send("GET /v1/changes/health?from=today", "", &headers).await.body;
+    assert!(refusal.contains("invalid from"), "{refusal}");
     server.shut_down().await;
 }

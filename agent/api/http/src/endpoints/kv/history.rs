@@ -150,7 +150,7 @@ pub(crate) fn number(request: &ApiRequest, name: &str, min: u64, max: u64) -> Re
     number.map(Some).ok_or_else(|| invalid(name, &format!("a number from {min} to {max}")))
 }
 
-fn invalid(name: &str, expected: &str) -> Error {
+pub(crate) fn invalid(name: &str, expected: &str) -> Error {
     Error::BadRequest(format!("invalid {name}: give {expected}"))
 }
 
