@@ -112,6 +112,16 @@ pub fn service(event: &ServiceEvent) -> Option<(Mark, String)> {
     }
 }
 
+/// Names a check so that it differs from all others of its node: `web`, `web (web-2)`, `web (disk)`, or the ID of a
+/// check without a service.
+pub fn check_subject(service: &str, check_id: &str) -> String {
+    match check_id.strip_prefix("service:") {
+        _ if service.is_empty() => check_id.to_owned(),
+        Some(instance) if instance == service => service.to_owned(),
+        instance => format!("{service} ({})", instance.unwrap_or(check_id)),
+    }
+}
+
 fn check(event: &CheckEvent) -> Option<(Mark, String)> {
     let CheckEvent::StatusChanged { state, from } = event else { return None };
     let word = |status: CheckStatus| match status {
@@ -119,7 +129,8 @@ fn check(event: &CheckEvent) -> Option<(Mark, String)> {
         CheckStatus::Warning => "warning",
         CheckStatus::Critical => "critical",
     };
-    let subject = if state.service.is_empty() { &state.name } else { &state.service };
+    let subject =
+        if state.service.is_empty() { state.name.clone() } else { check_subject(&state.service, &state.check_id) };
     let before = word(*from);
     let status = word(state.status);
     let output = check_output::reason(&state.output.split_whitespace().collect::<Vec<_>>().join(" "));
@@ -198,6 +209,13 @@ mod tests {
     #[track_caller]
     fn check_line(body: Body, expected: Option<(Mark, &str)>) {
         assert_eq!(line(&body), expected.map(|(mark, text)| (mark, text.to_owned())));
+    }
+
+    #[test]
+    fn checks_of_one_service_on_one_node_have_different_names() {
+        let names = ["service:web", "service:web-2", "service:web-2:1", "disk"].map(|id| check_subject("web", id));
+        assert_eq!(names, ["web", "web (web-2)", "web (web-2:1)", "web (disk)"]);
+        assert_eq!(check_subject("", "serfHealth"), "serfHealth");
     }
 
     #[test]
