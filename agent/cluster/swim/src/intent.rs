@@ -124,12 +124,13 @@ impl Swim {
         let Some(member) = self.members.get_mut(intent.node) else {
             return self.pending_intents.remember(now, intent);
         };
-        if intent.ltime <= member.status_ltime {
-            return false;
-        }
-        if member.name == self.me && !self.leave_phase.is_leaving() {
+        // A leave with the same Lamport time as our join is refuted too: others keep whichever of the two came first.
+        if member.name == self.me && !self.leave_phase.is_leaving() && intent.ltime >= member.status_ltime {
             out.notices.push(Notice::Log(LogEvent::LeaveIntentRefuted));
             self.announce_join();
+            return false;
+        }
+        if intent.ltime <= member.status_ltime {
             return false;
         }
         member.status_ltime = intent.ltime;
@@ -158,8 +159,9 @@ impl Swim {
         if intent.prune && name != self.me && self.members.get(&name).is_some_and(Member::is_dead_or_left) {
             self.remove_member(&name, Cause::Pruned, out);
             // The intent is remembered although the member is pruned, so that late copies of older intents do not count
-            // as new, and do not replace this one in the broadcast queue.
-            self.pending_intents.remember(now, &Intent { is_leave: false, ..*intent });
+            // as new, and do not replace this one in the broadcast queue. If a peer that has not heard of the death yet
+            // brings the member back, the intent makes it end as left, not as failed.
+            self.pending_intents.remember(now, intent);
             return true;
         }
         // An intent for a member that is leaving already is not rebroadcast, unlike in serf.

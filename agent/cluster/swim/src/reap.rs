@@ -36,6 +36,7 @@ impl Swim {
             }
             let Some(member) = self.members.get(&name) else { continue };
             if now >= reap_time(member, &timing) {
+                self.broadcasts.cancel(&(BroadcastClass::Membership, Name::clone(&name)));
                 self.remove_member(&name, Cause::Expired, out);
             } else {
                 let next = if member.is_tombstone {
@@ -48,7 +49,7 @@ impl Swim {
         }
     }
 
-    /// Removes a dead member from the list.
+    /// Removes a dead member from the list. The broadcast of its death goes on, since others may still list it as alive.
     pub(super) fn remove_member(&mut self, name: &Name, cause: Cause, out: &mut Output) {
         let Some(mut member) = self.members.remove(name) else { return };
         self.vivaldi.forget(&mut member.coordinate);
@@ -59,7 +60,6 @@ impl Swim {
             self.dead_or_left -= 1;
             self.probe_order.retain(|known| known != name);
         }
-        self.broadcasts.cancel(&(BroadcastClass::Membership, Name::clone(name)));
         out.members_changed = true;
         let provenance = Provenance { cause: Some(cause), ..self.provenance_of_operation() };
         let state = member.to_state(self.config.pool);

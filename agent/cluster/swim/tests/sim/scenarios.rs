@@ -236,6 +236,37 @@ fn force_leave_of_a_failed_member_reaches_all() {
 }
 
 #[test]
+fn member_that_is_pruned_right_after_its_crash_never_returns_as_failed() {
+    run_seeds("prune at once", 100, |seed| {
+        let mut world = World::converged(4, 4, Timing::wan(), seed);
+        world.kill(3);
+        world.prune_unresponsive(0, "node-3");
+        let pause_ms = 1 << world.rng().random_range(0..15);
+        world.run(Duration::from_millis(pause_ms));
+        // A join is a push/pull, in which the peer may still report the member as alive.
+        world.join(0, 1);
+        world.run(300 * SECOND);
+        assert_eq!(world.checker.violation, None);
+        let is_gone = |id| matches!(world.status(id, 3), None | Some(MemberStatus::Left));
+        assert!(world.running().into_iter().all(is_gone), "{}", views(&world));
+    });
+}
+
+#[test]
+fn pruned_member_can_join_again_at_once() {
+    run_seeds("return after a prune", 40, |seed| {
+        let mut world = converged_pool(4, seed);
+        world.kill(3);
+        world.prune_unresponsive(0, "node-3");
+        let pause_ms = 1 << world.rng().random_range(0..15);
+        world.run(Duration::from_millis(pause_ms));
+        world.start(3);
+        world.join(3, 1);
+        ensure_agreement(&mut world, 10 * SECOND);
+    });
+}
+
+#[test]
 fn all_agree_after_a_restart_at_a_new_address() {
     run_seeds("move", 10, |seed| {
         let mut world = converged_pool(8, seed);

@@ -381,6 +381,12 @@ impl World {
         );
     }
 
+    /// Prunes a member that is still listed as alive, as an agent does after that member has ignored its ping.
+    pub(crate) fn prune_unresponsive(&mut self, id: NodeId, name: &str) {
+        let operation = Operation::ForceLeave { id: 0, name: name.to_owned(), prune: true, unresponsive: true };
+        self.handle(id, Input::Operation(operation));
+    }
+
     /// Runs the events up to this time. Stops early at a violation.
     pub(crate) fn run_until(&mut self, until: Moment) {
         while self.events.peek().is_some_and(|scheduled| scheduled.at <= until) && self.checker.violation.is_none() {
