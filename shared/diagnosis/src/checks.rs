@@ -25,9 +25,9 @@ const INSTANCES_NAMED_MAX: usize = 16;
 const CHECKS_MAX: usize = 10 * FINDINGS_MAX;
 
 impl CheckReport<'_> {
-    /// Whether the check may not have run yet: a new check is critical and has no output.
+    /// Whether the check may not have run yet: a new check is critical and has no output until it changes.
     fn awaits_result(&self) -> bool {
-        self.health == Health::Critical && self.output.is_empty() && !is_maintenance(self.id)
+        self.health == Health::Critical && self.output.is_empty() && !self.has_changed && !is_maintenance(self.id)
     }
 
     /// Whether the check's agent may have an output that the catalog lacks.
@@ -62,8 +62,8 @@ impl CheckReport<'_> {
         match self.output {
             reason if is_maintenance(self.id) => wording::maintenance(reason),
             _ if self.may_have_deferred_output(facts) => t!("critical, reason only at its agent").to_owned(),
-            _ if self.awaits_result() => t!("no result yet").to_owned(),
-            "" => self.health.word().to_owned(),
+            _ if self.awaits_result() => t!("has not passed yet").to_owned(),
+            "" => t!("{status}, without output", status = self.health.word()),
             output => wording::check_output::reason(output),
         }
     }
@@ -77,7 +77,10 @@ impl CheckReport<'_> {
                 id
             )
         } else if self.awaits_result() {
-            t!("the check {id} is critical until its first result; that of a TTL check must come from its program", id)
+            t!(
+                "the check {id} is critical until it first passes; the result of a TTL check must come from its program",
+                id
+            )
         } else if self.service.is_empty() {
             t!("repair what the node's check {id} checks, or give that check only to the services that need it", id)
         } else {

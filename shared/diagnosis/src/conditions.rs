@@ -164,10 +164,9 @@ fn finding(facts: &Facts<'_>, pool: &Pool<'_>, culprit: &str, all: &[&Condition]
     let reporters: BTreeSet<&str> = all.iter().map(|it| it.node.as_str()).filter(|node| *node != culprit).collect();
     let only_reporter =
         if kind == Kind::RepeatedError && reporters.len() == 1 { reporters.first().copied() } else { None };
-    let meant = meant_check(facts, sample);
     let evidence = joined([
         Some(reason),
-        meant.map(|check| t!("the agent {node} has it: send these requests there", node = check.node)),
+        meant_node(facts, sample).map(|node| t!("the agent {node} has it: send these requests there", node)),
         if LOOKUPS.contains(&kind) { similar_service(facts, &sample.subject) } else { None },
         (!reporters.is_empty()).then(|| t!("seen by {agents}", agents = names(reporters))),
         is_withheld.then(|| t!("see its log: your token lacks agent:read, or its calls to servers fail").to_owned()),
@@ -175,7 +174,7 @@ fn finding(facts: &Facts<'_>, pool: &Pool<'_>, culprit: &str, all: &[&Condition]
     let since = all.iter().map(|it| it.since).filter(|since| *since != WallTime::default()).min();
     let member = pool.find(only_reporter.unwrap_or(culprit)).map_or("", |state| &state.name);
     let finding = Finding::new(severity(facts, sample), culprit, evidence, fix(facts, kind)).since(since).about(member);
-    let check = meant.map(|check| (check.node.to_owned(), check.id.to_owned()));
+    let check = meant_check(facts, sample).map(|check| (check.node.to_owned(), check.id.to_owned()));
     let object = OF_PROGRAMS.contains(&kind).then(|| sample.subject.clone());
     let quote = sample.evidence.clone();
     Some(Finding { id: Rule::of(kind), condition: Some(kind), check, object, quote, ..finding.listed("agent") })
@@ -194,14 +193,31 @@ fn replacement(holder: &MemberState, claimant: SocketAddr) -> Finding {
 fn unknown_id(condition: &Condition) -> Option<&str> {
     let after = |error| Some(condition.evidence.split_once(error)?.1);
     let rest = after("Unknown check ID \"").or_else(|| after("Unknown service ID \""))?;
-    rest.split('"').next().filter(|_| condition.kind == Kind::RequestsFailing)
+    rest.split('"').next().filter(|id| !id.is_empty() && condition.kind == Kind::RequestsFailing)
+}
+
+/// Whether `wanted`, which may be shortened, stands for this ID.
+fn stands_for(wanted: &str, id: &str) -> bool {
+    wanted.split_once('…').map_or(id == wanted, |(start, _)| id.starts_with(start))
 }
 
 /// The failing check on another node that requests such as heartbeats are meant for.
 fn meant_check<'a>(facts: &'a Facts<'_>, condition: &Condition) -> Option<&'a CheckReport<'a>> {
-    let wanted = unknown_id(condition).filter(|id| !id.is_empty())?;
-    let is_wanted = |id: &str| wanted.split_once('…').map_or(id == wanted, |(start, _)| id.starts_with(start));
-    facts.checks.iter().find(|it| it.node != condition.node && (is_wanted(it.id) || is_wanted(it.service_id)))
+    let wanted = unknown_id(condition)?;
+    let is_wanted = |it: &CheckReport<'_>| stands_for(wanted, it.id) || stands_for(wanted, it.service_id);
+    facts.checks.iter().find(|it| it.node != condition.node && is_wanted(it))
+}
+
+/// The other node that requests for an unknown ID are meant for: the one with that failing check, or the only one with
+/// that ID. An ID that several nodes have does not identify an instance.
+fn meant_node<'a>(facts: &'a Facts<'_>, condition: &Condition) -> Option<&'a str> {
+    if let Some(check) = meant_check(facts, condition) {
+        return Some(check.node);
+    }
+    let wanted = unknown_id(condition)?;
+    let matching = facts.survey.nodes_by_id.iter().filter(|(id, _)| stands_for(wanted, id));
+    let nodes: BTreeSet<&str> = matching.flat_map(|(_, nodes)| nodes).map(String::as_str).collect();
+    nodes.first().copied().filter(|node| nodes.len() == 1 && *node != condition.node)
 }
 
 /// The severity of a condition. An agent reports mere advice where it cannot see any harm; this raises it to a warning
@@ -210,7 +226,7 @@ fn meant_check<'a>(facts: &'a Facts<'_>, condition: &Condition) -> Option<&'a Ch
 fn severity(facts: &Facts<'_>, condition: &Condition) -> Severity {
     let may_be_stopping = facts.now.micros_since(condition.since) < SHUTDOWN_US;
     let is_needless = unknown_id(condition).is_some() && (may_be_stopping || condition.subject.contains("/deregister"));
-    if is_needless && meant_check(facts, condition).is_none() {
+    if is_needless && meant_node(facts, condition).is_none() {
         return Severity::Advice;
     }
     let name = &condition.subject;

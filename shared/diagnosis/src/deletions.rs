@@ -84,6 +84,7 @@ fn finding(facts: &Facts<'_>, changes: &[&Change]) -> Option<Finding> {
         Kind::Role => t!("the role was deleted {age} ago", age),
     };
     let labels: BTreeSet<&str> = changes.iter().map(|change| label(&change.object)).collect();
+    let what = if labels.len() > 1 { t!("the last of them: {what}", what) } else { what };
     let fix = t!("if that is not meant, `console get changes` lists what else happened at that time");
     Some(Finding::new(Advice, &masked(&names(labels)), joined([Some(what)].into_iter().chain(origin(changes))), fix))
 }

@@ -106,6 +106,8 @@ pub struct CheckReport<'a> {
     pub since: Option<WallTime>,
     /// `since` is only the time at which the check was first seen, which may be later than its registration.
     pub is_dated_by_sight: bool,
+    /// Whether the catalog has changed the check since its registration, as its indexes show.
+    pub has_changed: bool,
     /// Number of recent status changes, if there are enough to report flapping.
     pub flaps: Option<usize>,
     /// Status of the node in the LAN pool, if it is a member.
@@ -148,6 +150,8 @@ pub struct Survey {
     pub interruptions: Vec<super::Interruption>,
     /// The instances of each service of the catalog, if that was read.
     pub services: Option<BTreeMap<String, super::Instances>>,
+    /// The nodes that have an instance or a check with this ID in the catalog.
+    pub nodes_by_id: BTreeMap<String, BTreeSet<String>>,
     pub bad_addresses: Vec<super::BadAddress>,
     pub empty_queries: Vec<super::EmptyQuery>,
 }

@@ -1,5 +1,6 @@
 //! The rule about recent failures that have ended, and so no longer show in the cluster's current state.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use shared_api::changes::{Action, Kind, RecentChanges};
@@ -16,10 +17,12 @@ use shared_time::WallTime;
 
 use super::Severity::Advice;
 use super::shape::masked_line;
-use super::{AgentFacts, Facts, Finding, OUTPUT_CHARS_MAX, REMEMBERED_US, SECOND_US, names, per_finding};
+use super::{AgentFacts, Facts, Finding, OUTPUT_CHARS_MAX, REMEMBERED_US, SECOND_US, joined, names, per_finding};
 
 /// The tolerance for the start time of a process, which is known to about a second and comes from another host's clock.
 const START_ERROR_US: u64 = 3 * SECOND_US;
+/// The most different texts in the evidence of one finding.
+const TEXTS_MAX: usize = 3;
 
 /// One failure that is over.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +31,14 @@ pub struct Interruption {
     subject: String,
     at: WallTime,
     evidence: String,
+    /// The agent that saw it, if several agents can report one occurrence. Otherwise empty.
+    witness: String,
+}
+
+impl Interruption {
+    fn new(of: Interrupted, subject: &str, at: WallTime, evidence: String) -> Self {
+        Self { of, subject: subject.to_owned(), at, evidence, witness: String::new() }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -66,10 +77,11 @@ pub fn interruptions(events: &[Event]) -> Vec<Interruption> {
     single.chain(of_checks(&events)).chain(of_sessions(&events)).collect()
 }
 
-fn of_event(Event { time, node, body, .. }: &Event) -> Option<Interruption> {
+fn of_event(Event { time, node, origin, body, .. }: &Event) -> Option<Interruption> {
     let (of, subject, evidence) = match body {
         Body::Member(MemberEvent::Rejoined(report) | MemberEvent::Updated(report)) => {
-            (Interrupted::Agent, &report.state.name, of_member(report)?)
+            let seen = Interruption::new(Interrupted::Agent, &report.state.name, *time, of_member(report)?);
+            return Some(Interruption { witness: origin.node.clone(), ..seen });
         }
         Body::Agent(AgentEvent::Reloaded) => {
             let evidence = t!("it has reloaded its configuration, which starts its watches and checks anew");
@@ -81,7 +93,7 @@ fn of_event(Event { time, node, body, .. }: &Event) -> Option<Interruption> {
         }
         _ => return None,
     };
-    Some(Interruption { of, subject: subject.clone(), at: *time, evidence })
+    Some(Interruption::new(of, subject, *time, evidence))
 }
 
 fn of_member(MemberReport { state, provenance }: &MemberReport) -> Option<String> {
@@ -119,7 +131,7 @@ fn of_checks(events: &[&Event]) -> Vec<Interruption> {
                 output = masked_line(output.lines().next().unwrap_or_default(), OUTPUT_CHARS_MAX)
             );
             let subject = if state.service.is_empty() { &state.check_id } else { &state.service };
-            found.push(Interruption { of: Interrupted::Check, subject: subject.clone(), at: *time, evidence });
+            found.push(Interruption::new(Interrupted::Check, subject, *time, evidence));
         }
     }
     found
@@ -149,7 +161,7 @@ fn of_sessions(events: &[&Event]) -> Vec<Interruption> {
         let evidence = t!("the session {name} of {node} was invalidated: {cause}", name, node, cause);
         let keys = locks.get(session.session_id.as_str()).map(|keys| names(keys.iter().copied()));
         let subject = keys.unwrap_or_else(|| if session.session.is_empty() { node } else { &session.session }.clone());
-        found.push(Interruption { of: Interrupted::Session, subject, at: *time, evidence });
+        found.push(Interruption::new(Interrupted::Session, &subject, *time, evidence));
     }
     found
 }
@@ -168,18 +180,16 @@ fn restart(facts: &Facts<'_>, agent: &AgentFacts) -> Option<Interruption> {
     });
     let is_registered = facts.survey.catalog.iter().flatten().any(|node| node.name == agent.node);
     let evidence = t!("its process has restarted").to_owned();
-    let restart = Interruption { of: Interrupted::Agent, subject: agent.node.clone(), at: started, evidence };
+    let restart = Interruption::new(Interrupted::Agent, &agent.node, started, evidence);
     (is_registered && !is_new).then_some(restart)
 }
 
 /// The elections that replaced a lost leader. The election of term 1 and leadership transfers do not count.
 fn lost_leaders(facts: &Facts<'_>) -> impl Iterator<Item = Interruption> {
     let won = facts.elections.newest().filter(|it| it.outcome == Outcome::Won && it.term > 1 && !it.is_transfer());
-    won.map(|election| Interruption {
-        of: Interrupted::Leader,
-        subject: super::quorum::CLUSTER.to_owned(),
-        at: election.at,
-        evidence: t!("{node} has won an election: {cause}", node = election.candidate, cause = election.cause),
+    won.map(|election| {
+        let evidence = t!("{node} has won an election: {cause}", node = election.candidate, cause = election.cause);
+        Interruption::new(Interrupted::Leader, super::quorum::CLUSTER, election.at, evidence)
     })
 }
 
@@ -207,9 +217,9 @@ fn finding(facts: &Facts<'_>, groups: &[Vec<&Interruption>]) -> Option<Finding> 
     let all = groups.concat();
     let last = all.iter().max_by_key(|it| it.at)?;
     let age = format::age_whole(facts.now.micros_since(last.at));
-    let what = &last.evidence;
-    let evidence = match all.len() {
-        1 => t!("{age} ago: {what}", age, what),
+    let what = last_of_each(groups);
+    let evidence = match groups.iter().map(|group| occurrences(group)).sum() {
+        1_usize => t!("{age} ago: {what}", age, what),
         count => t!("{count} times, last {age} ago: {what}", count, age, what),
     };
     let subjects = names(groups.iter().filter_map(|group| Some(group.first()?.subject.as_str())));
@@ -217,4 +227,31 @@ fn finding(facts: &Facts<'_>, groups: &[Vec<&Interruption>]) -> Option<Finding> 
     let period = (!matches!(last.of, Interrupted::Reload | Interrupted::Lock)).then_some((first, last.at));
     let is_restart = last.of == Interrupted::Agent;
     Some(Finding { period, is_restart, ..Finding::new(Advice, &subjects, evidence, last.of.fix()) })
+}
+
+/// The number of times that one subject was interrupted. Each witness reports the same occurrences.
+fn occurrences(group: &[&Interruption]) -> usize {
+    let mut by_witness: BTreeMap<&str, usize> = BTreeMap::new();
+    for interruption in group {
+        *by_witness.entry(&interruption.witness).or_default() += 1;
+    }
+    by_witness.into_values().max().unwrap_or_default()
+}
+
+/// Describes the last interruption of each subject, newest first. Subjects are named unless one text is true of all.
+fn last_of_each(groups: &[Vec<&Interruption>]) -> String {
+    let mut last: Vec<&Interruption> =
+        groups.iter().filter_map(|group| group.iter().copied().max_by_key(|it| it.at)).collect();
+    last.sort_by_key(|it| Reverse(it.at));
+    let mut parts = Vec::new();
+    while let Some(newest) = last.first().copied().filter(|_| parts.len() < TEXTS_MAX) {
+        let alike = last.extract_if(.., |it| it.evidence == newest.evidence);
+        let subjects: BTreeSet<&str> = alike.map(|it| it.subject.as_str()).collect();
+        if subjects.len() == groups.len() {
+            return newest.evidence.clone();
+        }
+        parts.push(Some(format!("{}: {}", names(subjects), newest.evidence)));
+    }
+    parts.push((!last.is_empty()).then(|| t!("{count} others", count = last.len())));
+    joined(parts)
 }

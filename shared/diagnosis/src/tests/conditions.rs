@@ -293,6 +293,25 @@ fn a_request_for_an_unknown_id_names_the_right_agent_and_explains_its_check() {
 }
 
 #[test]
+fn a_deregistration_at_the_wrong_agent_is_a_warning_if_one_other_node_has_the_instance() {
+    let found = |id: &str, registered: &[(&str, &str)]| {
+        let mut cluster = healthy();
+        let condition = cluster.report("srv-2", Kind::RequestsFailing, "PUT /v1/agent/service/deregister/");
+        condition.evidence = format!(r#"Unknown service ID "{id}". Ensure"#);
+        for (id, node) in registered {
+            cluster.survey.nodes_by_id.entry((*id).to_owned()).or_default().insert((*node).to_owned());
+        }
+        let [finding] = &cluster.merged()[..] else { panic!("{:#?}", cluster.merged()) };
+        (finding.severity, finding.evidence.contains("the agent web-1 has it"))
+    };
+    assert_eq!(found("api-1", &[("api-1", "web-1"), ("api-12", "srv-1")]), (Warning, true));
+    assert_eq!(found("api…", &[("api-1", "web-1"), ("db", "srv-1")]), (Warning, true));
+    assert_eq!(found("api-1", &[("api-12", "web-1")]), (Advice, false));
+    assert_eq!(found("api", &[("api", "srv-2")]), (Advice, false), "the catalog lags");
+    assert_eq!(found("api", &[("api", "web-1"), ("api", "srv-1")]), (Advice, false), "each node uses this ID");
+}
+
+#[test]
 fn the_refused_programs_of_one_host_are_findings_with_their_own_ages() {
     let mut cluster = healthy();
     cluster.report("web-1", Kind::CallerRefused, "127.0.0.1 a1 key:read");
@@ -306,8 +325,13 @@ fn a_check_without_output_is_new_unless_consul_may_have_deferred_it() {
         it.members[3].tags.insert("impl".into(), "quorate-0.7.0".into());
         it.fail("web-1", "api", "");
     };
-    let awaits = "no result yet, on web-1 => the check ping is critical until its first result";
+    let awaits = "has not passed yet, on web-1 => the check ping is critical until it first passes";
     check("check-failing", on_quorate, &[(Advice, awaits)]);
+    let after_a_pass = |it: &mut Cluster| {
+        it.fail("web-1", "api", "");
+        it.checks[0].has_changed = true;
+    };
+    check("check-failing", after_a_pass, &[(Advice, "critical, without output, on web-1 => ")]);
     let deferred = "critical, reason only at its agent, on web-1 => on web-1, `/v1/agent/checks` has the output";
     check("check-failing", |it| it.fail("web-1", "api", ""), &[(Advice, deferred)]);
 }

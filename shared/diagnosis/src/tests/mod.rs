@@ -618,6 +618,7 @@ fn failing(id: &'static str, since_us: Option<i64>, flaps: Option<usize>) -> Che
         output: "refused",
         since,
         is_dated_by_sight: false,
+        has_changed: false,
         flaps,
         member: Some(MemberStatus::Failed),
     }

@@ -92,6 +92,29 @@ fn a_member_that_is_back_was_interrupted() {
 }
 
 #[test]
+fn each_member_that_is_back_has_its_own_cause_and_counts_once() {
+    let seen_by = |witness: &'static str| {
+        let returns = [("srv-3", "failed", 3), ("web-1", "left", 2)];
+        returns.into_iter().zip(1..).map(move |((name, before, minutes), seq)| {
+            let mut body = json!(member(name, 4));
+            body["Kind"] = "member".into();
+            body["Type"] = "rejoined".into();
+            body["StatusBefore"] = before.into();
+            Event {
+                id: "a-1".parse().expect("an ID"),
+                origin: Origin { node: witness.into(), boot: witness.into(), seq },
+                time: at(-minutes * MINUTE_US),
+                node: name.into(),
+                body: serde_json::from_value(body).expect("an event"),
+            }
+        })
+    };
+    let events: Vec<Event> = ["srv-1", "srv-2"].into_iter().flat_map(seen_by).collect();
+    let expected = "2 times, last 2m ago: web-1: it had left, and is back; srv-3: it had failed, and is back";
+    check(INTERRUPTION, |it| it.survey.interruptions = interruptions(&events), &[(Advice, expected)]);
+}
+
+#[test]
 fn a_process_has_restarted_if_its_node_is_older() {
     let started = |minutes: i64, created: Option<i64>| {
         let creation = |minutes: i64| Change::new(Object::node("web-1"), Action::Created, 1, at(-minutes * MINUTE_US));

@@ -262,6 +262,7 @@ fn concerns(
             output,
             since: history.map(|history| WallTime::from_micros(history.changed_at)),
             is_dated_by_sight: false,
+            has_changed: check.modify_index > check.create_index,
             flaps: Some(recent_changes(scene, history)).filter(|count| is_flapping(*count)),
             member: cluster.member(&check.node).map(|member| member.status),
         }
