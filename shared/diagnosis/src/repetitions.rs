@@ -1,6 +1,6 @@
 //! The rule about changes that repeat too slowly to show as a rate, from the list that Quorate servers keep.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use shared_api::changes::{Action, Change, Kind, Object};
 use shared_i18n::t;
@@ -32,28 +32,42 @@ enum Pattern {
 /// checks follow their services.
 pub(super) fn find(facts: &Facts<'_>) -> Vec<Finding> {
     let mut groups: BTreeMap<(Pattern, Kind, String), Vec<&Change>> = BTreeMap::new();
-    let changes = facts.survey.recent.iter().flat_map(|recent| &recent.changes);
-    let recent = changes.filter(|change| facts.now.micros_since(change.time) <= RECENT_US);
-    for change in recent {
-        let Object { kind, id, name, .. } = &*change.object;
+    for ((Object { kind, id, name, .. }, action), changes) in ongoing_series(facts) {
+        let count = total(&changes);
+        let has_author = changes.iter().any(|change| change.author.is_some());
         let label = if name.is_empty() && *kind == Kind::Node { id } else { name };
-        let (pattern, label) = match (kind, change.action) {
+        let (pattern, label) = match (kind, action) {
             (Kind::Key | Kind::Check, _) => continue,
-            (_, Action::Deleted) if change.count >= DELETIONS_MIN => (Pattern::ComesAndGoes, label.clone()),
-            (_, Action::Updated) if change.count >= REPEATS_MIN => (Pattern::Rewritten, label.clone()),
-            (_, Action::Updated) if has_several_authors(change) => (Pattern::Contested, label.clone()),
+            (_, Action::Deleted) if count >= DELETIONS_MIN => (Pattern::ComesAndGoes, label.clone()),
+            (_, Action::Updated) if count >= REPEATS_MIN => (Pattern::Rewritten, label.clone()),
+            (_, Action::Updated) if has_several_authors(&changes) => (Pattern::Contested, label.clone()),
             // Tokens of logins have no author, and are meant to be many.
-            (Kind::Token, Action::Created) if change.author.is_some() => (Pattern::Multiplies, name_shape(label)),
+            (Kind::Token, Action::Created) if has_author => (Pattern::Multiplies, name_shape(label)),
             _ => continue,
         };
-        groups.entry((pattern, *kind, label)).or_default().push(change);
+        groups.entry((pattern, *kind, label)).or_default().extend(changes);
     }
     groups.retain(|(pattern, ..), changes| *pattern != Pattern::Multiplies || multiplies(facts, changes));
     groups.iter().filter_map(|((pattern, _, label), changes)| finding(facts, *pattern, label, changes)).collect()
 }
 
-fn has_several_authors(change: &Change) -> bool {
-    change.authors().map(|author| &author.accessor_id).collect::<BTreeSet<_>>().len() > 1
+/// The changes by object and action, without the series that are over.
+fn ongoing_series<'a>(facts: &Facts<'a>) -> HashMap<(&'a Object, Action), Vec<&'a Change>> {
+    let mut series: HashMap<_, Vec<&Change>> = HashMap::new();
+    for change in facts.survey.recent.iter().flat_map(|recent| &recent.changes) {
+        series.entry((&*change.object, change.action)).or_default().push(change);
+    }
+    series.retain(|_, changes| changes.iter().any(|change| facts.now.micros_since(change.time) <= RECENT_US));
+    series
+}
+
+fn total(changes: &[&Change]) -> u64 {
+    changes.iter().fold(0, |sum, change| change.count.saturating_add(sum))
+}
+
+fn has_several_authors(changes: &[&Change]) -> bool {
+    let authors = changes.iter().flat_map(|change| change.authors());
+    authors.map(|author| &author.accessor_id).collect::<BTreeSet<_>>().len() > 1
 }
 
 /// Whether similar objects are still being created. A series that has ended, such as the tokens of a new cluster, does
@@ -66,7 +80,7 @@ fn multiplies(facts: &Facts<'_>, changes: &[&Change]) -> bool {
 }
 
 fn finding(facts: &Facts<'_>, pattern: Pattern, label: &str, changes: &[&Change]) -> Option<Finding> {
-    let count = format::count(changes.iter().fold(0, |sum, change| change.count.saturating_add(sum)));
+    let count = format::count(total(changes));
     let first = changes.iter().map(|change| change.first_time).min()?;
     let time = format::age_whole(facts.now.micros_since(first));
     let (what, fix) = match pattern {

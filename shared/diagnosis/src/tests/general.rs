@@ -297,6 +297,8 @@ fn a_change_repeats_while_it_is_recent() {
     let id = "change-repeats";
     let deleted = |kind, count, seconds_ago| made(vec![change(kind, Action::Deleted, count, seconds_ago)]);
     check(id, deleted(Kind::Service, 3, 9), &[(Advice, "api: it comes and goes: deleted 3 times within 9s; on web-1")]);
+    let one_by_one = [400, 30, 9].map(|seconds_ago| change(Kind::Service, Action::Deleted, 1, seconds_ago));
+    check(id, made(one_by_one.into()), &[(Advice, "api: it comes and goes: deleted 3 times within 6m")]);
     check(id, deleted(Kind::Service, 2, 9), &[]);
     check(id, deleted(Kind::Service, 3, 400), &[]);
     check(id, deleted(Kind::Key, 30, 9), &[]);
