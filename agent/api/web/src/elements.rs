@@ -8,8 +8,10 @@ use maud::{Html, Output, ToHtml, html};
 use shared_acl::Resource;
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
+use shared_lists::field::{Field, Kind, usual_names};
+use shared_lists::filter::{self, Filter, TEXT_MAX};
+use shared_lists::value::{Now, Value};
 use shared_text::format;
-use shared_text::row_filter::{RowFilter, TEXT_MAX};
 use shared_time::WallTime;
 
 use super::links::{Links, ListAddress, ROWS};
@@ -18,6 +20,22 @@ use super::request::Scene;
 /// Makes text from agents and their users safe to display, by revealing characters that would hide or reorder it.
 pub(super) fn text(text: &str) -> Cow<'_, str> {
     format::clean(text)
+}
+
+/// A name, in quotes if it could otherwise be taken for another.
+pub(super) fn shown(name: &str) -> Cow<'_, str> {
+    shared_lists::shown::name(name)
+}
+
+/// The text of a field that is no age or time.
+pub(super) fn cell(value: Value<'_>) -> String {
+    text(&value.text(Now::default())).into_owned()
+}
+
+/// The first tags, which are as many as a row has room for.
+pub(super) fn first_tags(tags: &[String]) -> Html {
+    const TAGS_MAX: usize = 20;
+    html! { @for tag in tags.iter().take(TAGS_MAX) { span .tag { (shared_lists::shown::item(tag)) } " " } }
 }
 
 /// Class and glyph of a mark. The colours are in the style sheet.
@@ -83,12 +101,17 @@ impl ToHtml for Age {
 /// A point in time in UTC. The script shows it in the reader's time zone.
 pub(super) struct Clock(pub(super) WallTime);
 
+impl Clock {
+    /// The time in whole seconds: `2026-11-01 10:55:17 UTC`.
+    pub(super) fn text(&self) -> String {
+        let text = self.0.to_string();
+        format!("{} UTC", text.get(..19).unwrap_or(&text).replace('T', " "))
+    }
+}
+
 impl ToHtml for Clock {
     fn append_html_to(&self, output: &mut Output) {
-        let text = self.0.to_string();
-        // Shorten a time such as `2026-11-01T10:55:17.123456Z` to whole seconds.
-        let short = text.get(..19).unwrap_or(&text).replace('T', " ");
-        html! { time .clock datetime=(text) { (short) " UTC" } }.append_html_to(output);
+        html! { time .clock datetime=(self.0) { (self.text()) } }.append_html_to(output);
     }
 }
 
@@ -157,7 +180,7 @@ pub(super) fn filter(
     } else {
         t!("{matched} of {total}", matched = count(page.matched), total = count(page.total))
     };
-    html! { (search(address, &result, language)) @if !is_hidden { (partial(scene, resources)) } }
+    html! { (search(address, &result, page.matched == 0, language)) @if !is_hidden { (partial(scene, resources)) } }
 }
 
 fn is_partial(scene: &Scene<'_>, resources: &[Resource]) -> bool {
@@ -185,15 +208,15 @@ pub(super) fn partial(scene: &Scene<'_>, resources: &[Resource]) -> Html {
 /// What the filter of a list understands.
 pub(super) struct FilterHelp {
     pub(super) example: &'static str,
-    /// The names of the fields that the filter knows, separated by spaces. A name that ends with `.` is a prefix.
-    pub(super) fields: &'static str,
+    pub(super) fields: Vec<Field>,
 }
 
-/// The form that filters a list.
-pub(super) fn search(address: &ListAddress, result: &str, FilterHelp { example, fields }: &FilterHelp) -> Html {
-    let filter = RowFilter::parse(address.filter.as_str());
-    let is_known = |field: &str| fields.split(' ').any(|it| it == field || it.ends_with('.') && field.starts_with(it));
-    let unknown = filter.fields().flatten().find(|field| !is_known(field));
+/// The form that filters a list. `is_empty` is set if no row matches.
+pub(super) fn search(address: &ListAddress, result: &str, is_empty: bool, help: &FilterHelp) -> Html {
+    let FilterHelp { example, fields } = help;
+    let filter = Filter::parse(&address.filter, fields);
+    let unknown = filter.unknown_field.as_ref().filter(|_| is_empty);
+    let names_time = fields.iter().enumerate().any(|(at, field)| field.kind == Kind::Time && filter.names(at));
     html! {
         form .tools role="search" method="get" {
             label for="filter" { (t!("Filter")) }
@@ -202,8 +225,12 @@ pub(super) fn search(address: &ListAddress, result: &str, FilterHelp { example, 
             @if !address.sort.is_empty() { input type="hidden" name="sort" value=(address.sort); }
             @for (name, value) in &address.others { input type="hidden" name=(name) value=(value); }
             span .faint { (result) }
-            @if let Some(field) = unknown { (marked(Mark::Warning, &t!("unknown field {field}; fields: {fields}", field, fields))) }
-            @if let Some(error) = &filter.error { (marked(Mark::Warning, &t!("ignored: {error}", error))) }
+            @if let Some(field) = unknown { (marked(Mark::Warning, &t!("unknown field {field}; fields: {fields}", field, fields = usual_names(fields).join(" ")))) }
+            @if let Some(error) = &filter.error {
+                @if matches!(error, filter::Error::OpenQuote { .. }) { (marked(Mark::Warning, &error.to_string())) }
+                @else { (marked(Mark::Warning, &t!("ignored: {error}", error))) }
+            }
+            @if names_time { span .faint { (t!("times in a filter are UTC")) } }
         }
     }
 }
@@ -241,7 +268,7 @@ pub(super) fn folders(links: &Links, path: &str) -> Html {
         a href=(links.key("", None)) { (t!("Keys")) } " / "
         @for end in ends {
             @let name = path[..end].rsplit('/').next().unwrap_or_default();
-            a href=(links.key(&path[..=end], None)) { (text(name)) } " / "
+            a href=(links.key(&path[..=end], None)) { (shown(name)) } " / "
         }
     }
 }

@@ -9,9 +9,12 @@ use agent_backend::{Call, Consistency, LazyAnswer, ReadOptions, Reply, Reuse};
 use agent_runtime::bulk;
 use agent_runtime::weighted_cache::{Limits, SharedCache, WeightedCache};
 use agent_store::Store;
-use agent_store::list::{HealthCounts, ListOf, ListPage, ListQuery, ListRows};
+use agent_store::list::{HealthCounts, ListOf, ListPage, ListQuery, ListRows, ListedSession, session_row};
 use futures_util::FutureExt;
 use parking_lot::Mutex;
+use shared_lists::filter::Filter;
+use shared_lists::order::sort;
+use shared_lists::rows::session::SessionRow;
 use tokio::time::timeout;
 
 use super::blocked::PageRead;
@@ -70,6 +73,16 @@ pub(super) fn list_of_no_state(of: ListOf, address: &ListAddress) -> Arc<ListPag
     Arc::new(Store::default().list(&query))
 }
 
+/// Makes a page of sessions, which come with their IDs as text.
+fn sessions_page<'a>(all: &'a [(String, ListedSession)], query: &ListQuery) -> ListPage {
+    let filter = Filter::of::<SessionRow<'_>>(&query.filter);
+    let row = |(id, it): &&'a (String, ListedSession)| session_row(&it.session, id, vec![""; it.locks as usize]);
+    let rows = sort(all.iter().filter(|it| filter.admits(&row(it))).collect(), &query.order, row);
+    let shown = rows.iter().skip(query.skip as usize).take(query.rows_max as usize).map(|(_, it)| it.clone());
+    let shown = ListRows::Sessions(shown.collect());
+    ListPage { total: all.len() as u32, matched: rows.len() as u32, rows: shown, ..ListPage::default() }
+}
+
 impl Reader {
     /// The page of a list that an address names.
     pub(super) async fn list(&self, of: ListOf, address: &ListAddress) -> Result<Arc<ListPage>, Failure> {
@@ -78,6 +91,10 @@ impl Reader {
     }
 
     pub(super) async fn rows(&self, query: ListQuery) -> Result<Arc<ListPage>, Failure> {
+        let is_arranged = !query.filter.is_empty() || !query.order.is_empty();
+        if query.of == ListOf::Sessions && is_arranged && self.web.blocked.rows_of(&ListOf::Locks) {
+            return self.sessions_without_keys(query).boxed().await.map(Arc::new);
+        }
         if !self.web.blocked.rows_of(&query.of) {
             return self.stored_rows(query).await;
         }
@@ -117,6 +134,28 @@ impl Reader {
                     rows,
                     ..ListPage::default()
                 });
+            }
+        }
+        Err(Failure::TimedOut)
+    }
+
+    /// Filters and sorts the sessions here, without the names of their keys. The servers would tell whether a filter
+    /// matches a blocked key.
+    async fn sessions_without_keys(&self, query: ListQuery) -> Result<ListPage, Failure> {
+        let mut all: Vec<(String, ListedSession)> = Vec::new();
+        for _ in 0..READS_MAX {
+            let skip = all.len() as u32;
+            let plain = ListQuery {
+                of: ListOf::Sessions,
+                filter: String::new(),
+                order: String::new(),
+                skip,
+                rows_max: u32::MAX,
+            };
+            let page = self.stored_rows(plain).await?;
+            all.extend(page.rows.sessions().iter().map(|it| (it.session.fields.id.to_string(), it.clone())));
+            if all.len() >= page.total as usize {
+                return Ok(sessions_page(&all, &query));
             }
         }
         Err(Failure::TimedOut)

@@ -1,15 +1,22 @@
 //! Queries for pages of lists, and their answers. `list_query` answers them.
 //!
-//! Filters have the language of [`shared_text::row_filter`]. An order is the name of a column, with a `-` in front to
-//! reverse it. Both are sent between agents, so the names of their variants and fields stay.
+//! Filters and orders name the fields of [`shared_lists::rows`]. Queries and answers are sent between agents, so the
+//! names of their variants and fields stay, and a new field needs a default.
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use shared_events::MemberStatus;
+use shared_lists::health;
+use shared_lists::rows::check::CheckRow;
+use shared_lists::rows::instance::{Checks, InstanceRow};
+use shared_lists::rows::key::{Entry, KeyRow};
+use shared_lists::rows::node::{NodeRow, Presence, Program};
+use shared_lists::rows::service::ServiceRow;
+use shared_lists::rows::session::SessionRow;
 use shared_time::WallTime;
 
-use super::record::{Check, CheckStatus, InstanceHealth, Node, NodeHealth, Session};
+use super::record::{Check, CheckStatus, InstanceHealth, Node, NodeHealth, Service, Session};
 
 /// Asks for a page of a list.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -49,7 +56,7 @@ pub enum ListOf {
     Locks,
 }
 
-/// A member of the gossip pool that is not alive, or that runs another program or version than most.
+/// A member of the gossip pool that is a server, is not alive, or runs another program or version than most.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ListedMember {
     pub name: String,
@@ -58,6 +65,9 @@ pub struct ListedMember {
     pub is_server: bool,
     /// The member's program and version, such as `Consul 1.8.7`.
     pub build: String,
+    /// A server's role in Raft, as the asking agent shows it.
+    #[serde(default)]
+    pub role: Option<String>,
 }
 
 /// A page of a list.
@@ -160,15 +170,6 @@ impl HealthCounts {
         self.passing + self.warning + self.critical
     }
 
-    pub fn worst(self) -> Option<CheckStatus> {
-        match self {
-            Self { critical: 1.., .. } => Some(CheckStatus::Critical),
-            Self { warning: 1.., .. } => Some(CheckStatus::Warning),
-            Self { passing: 1.., .. } => Some(CheckStatus::Passing),
-            Self { .. } => None,
-        }
-    }
-
     pub(super) fn add(&mut self, status: CheckStatus) {
         match status {
             CheckStatus::Passing => self.passing += 1,
@@ -184,12 +185,41 @@ impl HealthCounts {
     }
 }
 
+impl From<HealthCounts> for health::HealthCounts {
+    fn from(HealthCounts { passing, warning, critical }: HealthCounts) -> Self {
+        Self { passing: passing as usize, warning: warning as usize, critical: critical as usize, other: 0 }
+    }
+}
+
+/// The catalog takes a status that Consul does not define for a warning.
+impl From<health::HealthCounts> for HealthCounts {
+    fn from(counts: health::HealthCounts) -> Self {
+        let narrow = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
+        let warning = narrow(counts.warning + counts.other);
+        Self { passing: narrow(counts.passing), warning, critical: narrow(counts.critical) }
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ListedService {
     pub name: String,
     pub tags: Vec<String>,
     /// The service's instances, counted by status. Only instances on the nodes that the filter selects are counted.
     pub counts: HealthCounts,
+    /// How many of the instances that count as warning have a status that Consul does not define.
+    #[serde(default)]
+    pub other: u32,
+}
+
+impl ListedService {
+    pub fn health_counts(&self) -> health::HealthCounts {
+        let warning = self.counts.warning.saturating_sub(self.other) as usize;
+        health::HealthCounts { warning, other: self.other as usize, ..self.counts.into() }
+    }
+
+    pub fn row(&self) -> ServiceRow<'_> {
+        ServiceRow { name: &self.name, tags: &self.tags, counts: Some(self.health_counts()) }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -204,6 +234,23 @@ pub struct ListedNode {
     pub build: String,
     pub services: u32,
     pub checks: HealthCounts,
+}
+
+impl ListedNode {
+    /// The row without what only the store or the asking agent knows: services, registration, role and maintenance.
+    pub fn row(&self) -> NodeRow<'_> {
+        let kind = if self.is_server { "server" } else { "client" };
+        let member = |status| Presence::Member { status, kind, program: Program::Named(&self.build) };
+        NodeRow {
+            name: &self.name,
+            address: &self.address,
+            id: self.node.as_ref().map(|node| &*node.fields.id),
+            presence: self.status.map_or(Presence::NoAgent, member),
+            meta: self.node.as_ref().map(|node| &node.fields.meta),
+            checks: Some(self.checks.into()),
+            ..NodeRow::default()
+        }
+    }
 }
 
 /// A key, or a folder: then the key ends in `/` and has no entry of its own.
@@ -221,6 +268,18 @@ pub struct ListedEntry {
     pub modify_index: u64,
 }
 
+impl ListedKey {
+    pub fn row<'a>(&'a self, folder: &'a str) -> KeyRow<'a> {
+        KeyRow { folder, key: &self.key, entry: self.entry.map(Entry::from) }
+    }
+}
+
+impl From<ListedEntry> for Entry {
+    fn from(ListedEntry { bytes, flags, modify_index }: ListedEntry) -> Self {
+        Self { bytes, flags, modify_index }
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListedSession {
     pub session: Arc<Session>,
@@ -233,4 +292,53 @@ pub struct ListedLock {
     pub key: String,
     /// The session that holds the lock.
     pub session: Arc<Session>,
+}
+
+pub fn check_row(check: &Check) -> CheckRow<'_> {
+    let fields = &check.fields;
+    CheckRow {
+        node: &check.node,
+        id: &fields.id,
+        name: &fields.name,
+        service: &check.service_name,
+        status: fields.status_text(),
+        output: &fields.output,
+    }
+}
+
+pub fn instance_row<'a>(node: &'a Node, service: &'a Service, checks: &'a dyn Checks) -> InstanceRow<'a> {
+    let node = &node.fields;
+    let service = &service.fields;
+    InstanceRow {
+        service: &service.name,
+        node: &node.name,
+        id: &service.id,
+        address: Some(if service.address.is_empty() { &node.address } else { &service.address }),
+        port: service.port.into(),
+        tags: &service.tags,
+        meta: Some(&service.meta),
+        node_meta: Some(&node.meta),
+        checks,
+    }
+}
+
+/// `id` is the session's ID as text, and `keys` are those that it holds.
+pub fn session_row<'a>(session: &'a Session, id: &'a str, keys: Vec<&'a str>) -> SessionRow<'a> {
+    let fields = &session.fields;
+    SessionRow {
+        id,
+        name: &fields.name,
+        node: &fields.node,
+        ttl: &fields.ttl,
+        behavior: fields.behavior.as_str(),
+        checks: fields.check_ids().collect(),
+        keys: Some(keys),
+        create_index: session.create_index,
+    }
+}
+
+impl Checks for InstanceHealth {
+    fn each<'a>(&'a self, see: &mut dyn FnMut(CheckRow<'a>)) {
+        self.checks.iter().for_each(|check| see(check_row(check)));
+    }
 }

@@ -28,6 +28,7 @@ const PURE: &[&str] = &[
     "shared-hcl",
     "shared-i18n",
     "shared-kv-export",
+    "shared-lists",
     "shared-snapshot",
     "shared-text",
     "shared-time",

@@ -15,7 +15,7 @@ use shared_diagnosis::attention::{Concern, blind_spot, nothing};
 use shared_i18n::t;
 use tokio::time::timeout;
 
-use super::services::{SHOWN, counts};
+use super::services::SHOWN;
 use crate::elements::{self, Age, health, marked, text};
 use crate::reader::Reader;
 use crate::request::Scene;
@@ -64,7 +64,7 @@ pub(super) async fn affected_services(reader: &Reader, failing: &[Arc<Check>]) -
     let worst = read(ListOf::Services).await.unwrap_or_default();
     for row in worst.rows.services() {
         if let Some(service) = services.get_mut(&row.name) {
-            service.is_down = counts(row).is_down();
+            service.is_down = row.health_counts().is_down();
         }
     }
     services

@@ -6,9 +6,11 @@ use shared_cluster::mark::Mark;
 use shared_cluster::wording::event_text;
 use shared_events::{Body, Event, KINDS, Level};
 use shared_i18n::t;
-use shared_text::row_filter::RowFilter;
+use shared_lists::field::{Field, Kind, Row, RowField};
+use shared_lists::filter::Filter;
+use shared_lists::value::Value;
 
-use crate::elements::{self, Clock, Column, column, glyph, text};
+use crate::elements::{self, Clock, Column, column, glyph, shown, text};
 use crate::links::{ListAddress, ROWS, query};
 use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
 
@@ -39,9 +41,9 @@ pub(crate) async fn page(request: PageRequest) -> PageResult {
     request.reader.require_servers()?;
     let address = request.list_address(&["kind"]);
     let kind = address.others.first().and_then(|(_, kind)| KINDS.into_iter().find(|known| known == kind));
-    let filter = RowFilter::parse(address.filter.as_str());
+    let filter = Filter::of::<&Line>(&address.filter);
     // One more than the page shows, to know whether there is a next one.
-    let rows = lines(&request, kind, |line| admits(&filter, line), address.skip() as usize, ROWS as usize + 1);
+    let rows = lines(&request, kind, |line| filter.admits(&line), address.skip() as usize, ROWS as usize + 1);
     View::new("events", move |scene| Drawn {
         title: t!("Events").to_owned(),
         content: draw(scene, &address, kind, &rows),
@@ -92,15 +94,14 @@ pub(super) fn lines(
     })
 }
 
-fn admits(filter: &RowFilter, line: &Line) -> bool {
-    let Line { event, text, .. } = line;
-    filter.matches(|field, test| match field {
-        None => test(&event.node) || test(text),
-        Some("node" | "from") => test(&event.node),
-        Some("kind") => test(event.body.kind()),
-        Some("event" | "what" | "text") => test(text),
-        Some(_) => false,
-    })
+impl<'a> Row<'a> for &'a Line {
+    const FIELDS: &'a [RowField<'a, Self>] = &[
+        RowField::new(Field::new(Kind::Time, &["time"]), |line| Value::Clock(line.event.time)),
+        RowField::new(Field::text(&["node", "from"]), |line| line.event.node.as_str().into()),
+        RowField::new(Field::text(&["kind"]), |line| line.event.body.kind().into()),
+        RowField::new(Field::text(&["event", "what", "text"]), |line| Value::prose(line.text.as_str())),
+    ];
+    const ORDER: &'static str = "time";
 }
 
 fn draw(scene: &Scene<'_>, address: &ListAddress, kind: Option<&str>, rows: &[Line]) -> Html {
@@ -118,7 +119,7 @@ fn draw(scene: &Scene<'_>, address: &ListAddress, kind: Option<&str>, rows: &[Li
                 }
             }
         }
-        (elements::search(address, "", &elements::FilterHelp { example: "node=web-1", fields: "node from kind event what text" }))
+        (elements::search(address, "", rows.is_empty(), &elements::FilterHelp { example: "node=web-1", fields: <&Line>::fields() }))
         (elements::partial(scene, SHOWN))
         (elements::table(COLUMNS, address, "", shown.iter().map(|row| event_row(scene, row))))
         @let is_filtered = kind.is_some() || !address.filter.is_empty();
@@ -135,7 +136,7 @@ pub(super) fn event_row(scene: &Scene<'_>, row: &Line) -> Html {
     html! {
         tr data-key=(event.id) {
             td .tight { (Clock(event.time)) }
-            td .tight .rank-1 { a href=(scene.links.node(&event.node)) { (text(&event.node)) } }
+            td .tight .rank-1 { a href=(scene.links.node(&event.node)) { (shown(&event.node)) } }
             td .tight .rank-2 { (event.body.kind()) }
             td .wide { (glyph(*mark)) " " (text(words)) @if *times > 1 { " " span .faint { (times) "x" } } }
         }

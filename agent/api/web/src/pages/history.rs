@@ -10,7 +10,7 @@ use shared_i18n::t;
 use shared_text::format;
 
 use crate::diff;
-use crate::elements::{self, Clock, Column, column, folders, marked, text};
+use crate::elements::{self, Clock, Column, column, folders, marked, shown, text};
 use crate::failure::Failure;
 use crate::links::{Links, ListAddress, ROWS};
 use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
@@ -101,7 +101,7 @@ fn draw(scene: &Scene<'_>, query: &HistoryQuery, history: &History) -> Html {
             h1 {
                 (folders(links, folder))
                 @if !name.is_empty() {
-                    @if is_key { a href=(links.key(path, Some("edit"))) { (text(name)) } } @else { (text(name)) }
+                    @if is_key { a href=(links.key(path, Some("edit"))) { (shown(name)) } } @else { (shown(name)) }
                     " / "
                 }
                 (if query.view == Rows::Deleted { t!("Deleted keys") } else { t!("History") })
@@ -192,7 +192,7 @@ fn writes(links: &Links, query: &HistoryQuery, history: &History) -> Html {
                 td { @if let Some(time) = version.time { (Clock(time)) } }
                 td { (version.operation) }
                 th .wide scope="row" {
-                    a href=(links.history(&key)) { (text(&version.key)) }
+                    a href=(links.history(&key)) { (shown(&version.key)) }
                     @if version.keys > 1 { " " (t!("and {count} more", count = format::count(version.keys as u64 - 1))) }
                 }
                 td .wide { (author(version)) }

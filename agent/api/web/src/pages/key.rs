@@ -22,7 +22,7 @@ use super::history;
 use super::lock::{self, Lock};
 use crate::change::{self, Outcome};
 use crate::diff;
-use crate::elements::{bytes, folders, marked, split_key, text};
+use crate::elements::{bytes, folders, marked, shown, split_key, text};
 use crate::failure::Failure;
 use crate::notices::Notice;
 use crate::request::{Drawn, PageRequest, PageResult, Scene, Submission, View};
@@ -147,7 +147,7 @@ fn draw(scene: &Scene<'_>, key: &str, entry: &KvEntry, lock: &Lock, draft: Optio
     let is_review = draft.is_some();
     html! {
         div .title {
-            h1 { (folders(scene.links, folder)) (text(name)) }
+            h1 { (folders(scene.links, folder)) (shown(name)) }
             div .actions {
                 a href=(scene.links.history(&Selection::Key(key.to_owned()))) { (t!("History")) }
                 a href=(scene.links.key(key, Some("delete"))) aria-keyshortcuts="D" { (t!("Delete")) }
@@ -319,13 +319,13 @@ pub(super) async fn delete(request: PageRequest, key: String) -> PageResult {
     let status = history::status(&request, &key).await;
     let draw = move |scene: &Scene<'_>| {
         let content = html! {
-            h1 { (t!("Delete")) " " (text(&key)) }
+            h1 { (t!("Delete")) " " (shown(&key)) }
             form .dialog method="post" {
                 (scene.token.field())
                 input type="hidden" name="index" value=(index);
                 p { (history::note_on_deletion(status.as_ref(), is_folder)) }
                 @if is_folder {
-                    p { (marked(Mark::Warning, &t!("All keys below {key} are deleted, however many there are.", key = text(&key)))) }
+                    p { (marked(Mark::Warning, &t!("All keys below {key} are deleted, however many there are.", key = shown(&key)))) }
                     (change::words_field(&key))
                 }
                 (change::buttons(t!("Delete"), &scene.links.key(&key, (!is_folder).then_some("edit"))))

@@ -8,11 +8,12 @@ use maud::{Html, html};
 use shared_acl::Resource;
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
-use shared_text::format;
-use shared_text::row_filter::RowFilter;
+use shared_lists::field::Row;
+use shared_lists::filter::Filter;
+use shared_lists::rows::key::KeyRow;
 
 use super::history;
-use crate::elements::{self, Column, bytes, column, folders, marked, split_key, text};
+use crate::elements::{self, Column, cell, column, folders, marked, shown, split_key};
 use crate::links::{Links, ListAddress, ROWS};
 use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
 
@@ -25,7 +26,7 @@ const COLUMNS: &[Column] = &[
 pub(super) async fn page(request: PageRequest, prefix: String) -> PageResult {
     let address = request.list_address(&[]);
     let mut page = request.reader.list(ListOf::Keys { prefix: prefix.clone() }, &address).await?;
-    let filter = RowFilter::parse(address.filter.as_str());
+    let filter = Filter::of::<KeyRow<'_>>(&address.filter);
     let mut is_shallow = filter.is_active();
     if filter.is_active()
         && let Some(names) = names_to_search(&request, &prefix, &filter).await
@@ -42,8 +43,8 @@ pub(super) async fn page(request: PageRequest, prefix: String) -> PageResult {
 
 /// Returns the names of all keys below the prefix, at any depth. Returns `None` if the filter needs more than names, or
 /// if the keys cannot be listed.
-async fn names_to_search(request: &PageRequest, prefix: &str, filter: &RowFilter) -> Option<Vec<String>> {
-    if !filter.fields().all(|field| matches!(field, None | Some("key" | "name"))) {
+async fn names_to_search(request: &PageRequest, prefix: &str, filter: &Filter) -> Option<Vec<String>> {
+    if KeyRow::fields().into_iter().enumerate().any(|(at, field)| field != KeyRow::NAME.field && filter.names(at)) {
         return None;
     }
     let mut names = request.reader.read(KvKeys { prefix: prefix.to_owned(), separator: String::new() }).await.ok()?;
@@ -52,7 +53,7 @@ async fn names_to_search(request: &PageRequest, prefix: &str, filter: &RowFilter
 }
 
 /// Continues the list of a folder with the matching keys of its subfolders.
-fn with_deeper_keys(own: &ListPage, names: Vec<String>, prefix: &str, filter: &RowFilter, skip: u32) -> ListPage {
+fn with_deeper_keys(own: &ListPage, names: Vec<String>, prefix: &str, filter: &Filter, skip: u32) -> ListPage {
     let mut total = own.total;
     let mut matched = own.matched;
     let mut rows = own.rows.keys().to_vec();
@@ -60,7 +61,7 @@ fn with_deeper_keys(own: &ListPage, names: Vec<String>, prefix: &str, filter: &R
         let name = key.strip_prefix(prefix).unwrap_or_default();
         let is_deeper = name.split_once('/').is_some_and(|(_, rest)| !rest.is_empty());
         total += u32::from(is_deeper);
-        if is_deeper && filter.matches(|_, test| test(name)) {
+        if is_deeper && filter.admits(&KeyRow { folder: prefix, key: &key, entry: None }) {
             matched += 1;
             if matched > skip && rows.len() < ROWS as usize {
                 rows.push(ListedKey { key, entry: None });
@@ -75,7 +76,7 @@ fn draw(scene: &Scene<'_>, prefix: &str, address: &ListAddress, page: &ListPage,
     let (parent, name) = split_key(prefix);
     html! {
         div .title {
-            h1 { (folders(scene.links, parent)) (text(name)) }
+            h1 { (folders(scene.links, parent)) (shown(name)) }
             div .actions {
                 (history::tabs(scene.links, prefix, None))
                 a href=(scene.links.key(prefix, Some("create"))) aria-keyshortcuts="n" { (t!("New key")) }
@@ -84,7 +85,7 @@ fn draw(scene: &Scene<'_>, prefix: &str, address: &ListAddress, page: &ListPage,
                 }
             }
         }
-        (elements::filter(scene, &[Resource::Key], address, page, &elements::FilterHelp { example: "", fields: "key name flags" }))
+        (elements::filter(scene, &[Resource::Key], address, page, &elements::FilterHelp { example: "", fields: KeyRow::fields() }))
         @if scene.reader.web.blocked.any_key_below(prefix) { p .faint { (marked(Mark::Unknown, t!("without the keys that block_endpoints hides"))) } }
         @if is_shallow { p { (marked(Mark::Unknown, t!("subfolders were not searched"))) } }
         (elements::table(COLUMNS, address, "key", rows.iter().map(|row| key_row(scene.links, prefix, row))))
@@ -93,22 +94,15 @@ fn draw(scene: &Scene<'_>, prefix: &str, address: &ListAddress, page: &ListPage,
     }
 }
 
-fn key_row(links: &Links, prefix: &str, row: &ListedKey) -> Html {
-    let is_key = row.entry.is_some() || !row.key.ends_with('/');
+fn key_row(links: &Links, prefix: &str, key: &ListedKey) -> Html {
+    let is_key = key.entry.is_some() || !key.key.ends_with('/');
     let action = is_key.then_some("edit");
-    let name = row.key.strip_prefix(prefix).unwrap_or(&row.key);
+    let row = key.row(prefix);
     html! {
         tr data-key=(row.key) {
-            th .name scope="row" {
-                a href=(links.key(&row.key, action)) title=(text(&row.key)) { @if name.is_empty() { (text(&row.key)) } @else { (text(name)) } }
-            }
-            @match &row.entry {
-                Some(entry) => {
-                    td .number .tight { (bytes(entry.bytes)) }
-                    td .number .tight .rank-1 { (format::count(entry.modify_index)) }
-                }
-                None => { td {} td .rank-1 {} }
-            }
+            th .name scope="row" { a href=(links.key(row.key, action)) title=(shown(row.key)) { (cell(KeyRow::NAME.of(&row))) } }
+            td .number .tight { (cell(KeyRow::SIZE.of(&row))) }
+            td .number .tight .rank-1 { (cell(KeyRow::CHANGED.of(&row))) }
         }
     }
 }

@@ -13,7 +13,7 @@ use shared_i18n::t;
 use shared_time::WallTime;
 use uuid::Uuid;
 
-use crate::elements::{Age, marked, text};
+use crate::elements::{Age, marked, shown};
 use crate::failure::Failure;
 use crate::request::{PageRequest, Scene};
 
@@ -64,8 +64,8 @@ pub(super) fn name(session: &Session) -> String {
 pub(super) fn holder(scene: &Scene<'_>, session: &Session) -> Html {
     let fields = &session.fields;
     html! {
-        a href=(scene.links.session(&fields.id.to_string())) { (text(&name(session))) } " · "
-        a href=(scene.links.node(&fields.node)) { (text(&fields.node)) }
+        a href=(scene.links.session(&fields.id.to_string())) { (shown(&name(session))) } " · "
+        a href=(scene.links.node(&fields.node)) { (shown(&fields.node)) }
     }
 }
 

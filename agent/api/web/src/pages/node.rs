@@ -17,7 +17,7 @@ use shared_text::format;
 use super::node_record::{Node, maintenance, program, status};
 use super::service::{anchor, check_status, flapping, history, since};
 use super::{lock, node_changes};
-use crate::elements::{self, Age, first_line, text};
+use crate::elements::{self, Age, first_line, shown, text};
 use crate::links::query;
 use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
 
@@ -37,7 +37,7 @@ pub(super) async fn page(request: &PageRequest, node: Node) -> PageResult {
 fn draw(scene: &Scene<'_>, node: &Node, sessions: &[Arc<Session>]) -> Html {
     html! {
         div .title {
-            h1 { (text(&node.name)) }
+            h1 { (shown(&node.name)) }
             (status(scene, &node.name, node.member.as_ref().map(|member| member.status)))
             @if let Some((_, at)) = &node.report { span .faint { (t!("for")) " " (Age { since: *at, now: scene.cluster.now }) } }
             (actions(scene, node))
@@ -70,7 +70,7 @@ fn session_panel(scene: &Scene<'_>, node: &Node, sessions: &[Arc<Session>]) -> H
             header { h2 #sessions { (t!("Sessions")) } a href=(all) { (format::count(sessions.len() as u64)) } }
             @for session in sessions.iter().take(SESSIONS_MAX) {
                 @let id = session.fields.id.to_string();
-                div .check data-key=(id) { a href=(scene.links.session(&id)) { (text(&lock::name(session))) } }
+                div .check data-key=(id) { a href=(scene.links.session(&id)) { (shown(&lock::name(session))) } }
             }
         }
     }
@@ -116,7 +116,7 @@ fn facts(node: &Node) -> Html {
                 dt { (t!("Version")) } dd { (text(&program(member))) }
             }
             @for (name, value) in meta.iter().filter(|(_, value)| !value.is_empty()) {
-                dt { "meta." (text(name)) } dd { (text(value)) }
+                dt { "meta." (text(name)) } dd { (shown(value)) }
             }
         }
     }
@@ -139,13 +139,13 @@ fn service_panel(scene: &Scene<'_>, node: &Node, record: &NodeHealth, service: &
     let address = if fields.address.is_empty() { &record.node.fields.address } else { &fields.address };
     html! {
         article .check #(anchor(&fields.id)) {
-            a href=(scene.links.service(&fields.name)) { strong { (text(&fields.name)) } } " "
+            a href=(scene.links.service(&fields.name)) { strong { (shown(&fields.name)) } } " "
             (text(&host_optional_port(address, fields.port)))
             @for check in checks_of(record, service) { (check_panel(scene, node, check)) }
             div .identity {
-                @if fields.id != fields.name { (text(&fields.id)) " " }
-                @for tag in &fields.tags { span .tag { (text(tag)) } " " }
-                @for (name, value) in &fields.meta { (text(name)) "=" (text(value)) " " }
+                @if fields.id != fields.name { (shown(&fields.id)) " " }
+                @for tag in &fields.tags { span .tag { (shown(tag)) } " " }
+                @for (name, value) in &fields.meta { (text(name)) "=" (shown(value)) " " }
             }
         }
     }
@@ -154,14 +154,14 @@ fn service_panel(scene: &Scene<'_>, node: &Node, record: &NodeHealth, service: &
 fn check_panel(scene: &Scene<'_>, node: &Node, check: &Check) -> Html {
     let fields = &check.fields;
     let history = history(&node.histories, check);
-    let shown = shared_cluster::wording::check_output::masked(&fields.output);
-    let line = first_line(&shown);
+    let masked = shared_cluster::wording::check_output::masked(&fields.output);
+    let line = first_line(&masked);
     // Output that does not fit on one line is folded away, except that of a failing check.
-    let is_long = line != shown.trim();
+    let is_long = line != masked.trim();
     let is_passing = fields.status == CheckStatus::Passing;
     html! {
         div .check data-key=(fields.id) {
-            (check_status(check)) " " (text(&fields.name)) " "
+            (check_status(check)) " " (shown(&fields.name)) " "
             @if !fields.kind.is_empty() { span .faint { (text(&fields.kind)) } " " }
             @if history.is_some() { span .faint { (t!("for")) " " (since(scene, history)) } }
             (flapping(scene, history))
@@ -169,7 +169,7 @@ fn check_panel(scene: &Scene<'_>, node: &Node, check: &Check) -> Html {
             @if is_long {
                 details open[!is_passing] {
                     summary { span .faint { (t!("output")) } }
-                    pre { (output(&shown)) }
+                    pre { (output(&masked)) }
                 }
             } @else if !line.is_empty() { " " span .faint[is_passing] { (line) } }
         }

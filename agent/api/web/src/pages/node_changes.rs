@@ -19,7 +19,7 @@ use super::node_record::{Node, applies};
 use super::service_impact;
 use crate::change::{self, Outcome};
 use crate::cluster::Cluster;
-use crate::elements::{glyph, marked, text};
+use crate::elements::{glyph, marked, shown, text};
 use crate::form::Fields;
 use crate::notices::Notice;
 use crate::request::{Drawn, PageRequest, PageResult, Reply, Scene, Submission, View};
@@ -263,7 +263,7 @@ impl Dialog {
                 @if self.change.kind == OperationKind::ForceLeave {
                     label {
                         input type="checkbox" name="prune" value="1" checked[self.fields.get("prune").is_some()];
-                        " " (t!("also prune: forget {node} now instead of listing it as left", node = text(&self.node.name)))
+                        " " (t!("also prune: forget {node} now instead of listing it as left", node = shown(&self.node.name)))
                     }
                 }
                 (change::confirmation(&self.confirmation))

@@ -9,11 +9,13 @@ use maud::Html;
 use shared_cluster::health::maintenance_id;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::OperationKind;
+use shared_cluster::server::ServerRow;
 use shared_cluster::{member, wording};
 use shared_events::{Body, MemberReport, MemberState, MemberStatus, Pool, consul_server};
 use shared_i18n::t;
 use shared_time::WallTime;
 
+use crate::cluster::Cluster;
 use crate::elements::{first_line, marked};
 use crate::failure::Failure;
 use crate::links::ListAddress;
@@ -83,10 +85,14 @@ pub(super) fn program(member: &MemberState) -> String {
 
 /// The status of a member, or its role in Raft: `★ leader`.
 pub(super) fn status(scene: &Scene<'_>, name: &str, status: Option<MemberStatus>) -> Html {
-    let server = scene.cluster.servers.iter().find(|server| server.node == name && !name.is_empty());
-    match (status, server) {
+    match (status, server(scene.cluster, name)) {
         (Some(MemberStatus::Alive), Some(server)) => marked(wording::server_mark(server), wording::role_word(server)),
         (Some(status), _) => marked(status.into(), member::status_word(status)),
         (None, _) => marked(Mark::Quiet, "external"),
     }
+}
+
+/// The node's row in the table of servers, if it is one.
+pub(super) fn server<'a>(cluster: &'a Cluster, name: &str) -> Option<&'a ServerRow> {
+    cluster.servers.iter().find(|server| server.node == name && !name.is_empty())
 }

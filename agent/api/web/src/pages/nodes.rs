@@ -10,14 +10,17 @@ use maud::{Html, html};
 use shared_acl::Resource;
 use shared_cluster::health::maintenance_id;
 use shared_cluster::mark::Mark;
-use shared_cluster::member;
+use shared_cluster::{member, wording};
 use shared_events::{Body, MemberState, MemberStatus, Pool};
 use shared_i18n::t;
+use shared_lists::field::Row;
+use shared_lists::rows::node::NodeRow;
 use shared_text::format;
 use shared_time::WallTime;
 
-use super::node_record::{maintenance, program, status};
-use crate::elements::{self, Age, Column, column, health, marked, text};
+use super::node_record::{maintenance, program, server};
+use crate::cluster::Cluster;
+use crate::elements::{self, Age, Column, cell, column, health, marked};
 use crate::failure::Failure;
 use crate::links::ListAddress;
 use crate::lists::list_of_no_state;
@@ -36,11 +39,12 @@ const COLUMNS: &[Column] = &[
 
 pub(crate) async fn page(request: PageRequest) -> PageResult {
     let address = request.list_address(&[]);
-    let members = &request.cluster.members;
-    let page = match request.reader.list(with_members(members, |it| it.status != MemberStatus::Alive), &address).await {
+    let cluster = &request.cluster;
+    let is_special = |it: &MemberState| it.status != MemberStatus::Alive || member::is_server(it);
+    let page = match request.reader.list(with_members(cluster, is_special), &address).await {
         // If the state cannot be read, list the members of the gossip pool instead.
         Err(Failure::NoState | Failure::TimedOut | Failure::Backend(_)) => {
-            list_of_no_state(with_members(members, |_| true), &address)
+            list_of_no_state(with_members(cluster, |_| true), &address)
         }
         answered => answered?,
     };
@@ -55,7 +59,8 @@ pub(crate) async fn page(request: PageRequest) -> PageResult {
 
 /// Returns the query for the list of nodes, with what only gossip knows: the selected members, and the members whose
 /// program is not the most common one.
-fn with_members(members: &[MemberState], is_selected: fn(&MemberState) -> bool) -> ListOf {
+fn with_members(cluster: &Cluster, is_selected: fn(&MemberState) -> bool) -> ListOf {
+    let members = &cluster.members;
     let programs: Vec<String> = members.iter().map(program).collect();
     let mut counts: HashMap<&str, usize> = HashMap::new();
     programs.iter().for_each(|program| *counts.entry(program).or_default() += 1);
@@ -68,6 +73,7 @@ fn with_members(members: &[MemberState], is_selected: fn(&MemberState) -> bool) 
         status: it.status,
         is_server: member::is_server(it),
         build: program.clone(),
+        role: server(cluster, &it.name).map(|server| wording::role_word(server).to_owned()),
     });
     ListOf::Nodes { members: listed.collect(), build: common.to_owned() }
 }
@@ -114,7 +120,7 @@ fn draw(
             }
             div .actions { a href=(scene.links.page(&["join"])) aria-keyshortcuts="J" { (t!("Join")) } }
         }
-        (elements::filter(scene, &[Resource::Node], address, page, &elements::FilterHelp { example: "status!=alive or type=server", fields: "node name address status type agent build registered checks health id service meta." }))
+        (elements::filter(scene, &[Resource::Node], address, page, &elements::FilterHelp { example: "status!=alive or type=server", fields: NodeRow::fields() }))
         (elements::table(COLUMNS, address, "status", rows.iter().map(|row| node_row(scene, row, since.get(&row.name), drained.get(&row.name)))))
         @if rows.is_empty() { (elements::empty(scene, &[Resource::Node], page.total, t!("no nodes"))) }
         (elements::pager(address, page.matched))
@@ -125,39 +131,33 @@ fn elements_query(status: &str) -> String {
     crate::links::query([("filter", &*format!("status={status}"))])
 }
 
-fn node_row(scene: &Scene<'_>, row: &ListedNode, since: Option<&WallTime>, drained: Option<&Arc<Check>>) -> Html {
+fn node_row(scene: &Scene<'_>, node: &ListedNode, since: Option<&WallTime>, drained: Option<&Arc<Check>>) -> Html {
+    let server = server(scene.cluster, &node.name);
+    let reason = drained.map(|check| &*check.fields.notes);
+    let row = NodeRow { role: server.map(wording::role_word), maintenance: reason, ..node.row() };
+    let mark = match (node.status, server) {
+        (Some(MemberStatus::Alive), Some(server)) => wording::server_mark(server),
+        (Some(MemberStatus::Alive), None) if drained.is_some() => Mark::Suspect,
+        (status, _) => status.map_or(Mark::Quiet, Mark::from),
+    };
     html! {
         tr data-key=(row.name) {
             th .name scope="row" {
-                a href=(scene.links.node(&row.name)) { (text(&row.name)) }
+                a href=(scene.links.node(row.name)) { (cell(NodeRow::NAME.of(&row))) }
                 @if let Some(line) = drained.and_then(|check| maintenance(std::slice::from_ref(check))) { div { (line) } }
             }
-            td .tight {
-                @let is_live_client = row.status == Some(MemberStatus::Alive) && kind(scene, row) == "client";
-                @if is_live_client && drained.is_some() { (marked(Mark::Suspect, "maint")) }
-                @else { (status(scene, &row.name, row.status)) }
-            }
-            td .tight .rank-1 { (kind(scene, row)) }
-            td .tight .rank-1 { (text(&row.address)) }
+            td .tight { (marked(mark, &cell(NodeRow::STATE.of(&row)))) }
+            td .tight .rank-1 { (cell(NodeRow::TYPE.of(&row))) }
+            td .tight .rank-1 { (cell(NodeRow::ADDRESS.of(&row))) }
             td .number .tight .rank-2 {
-                @if elements::is_hidden(scene, &[Resource::Service], row.services) { "?" }
-                @else { (format::count(row.services.into())) }
+                @if elements::is_hidden(scene, &[Resource::Service], node.services) { "?" }
+                @else { (format::count(node.services.into())) }
             }
-            td .tight { (health(row.checks)) }
-            td .tight .rank-2 { (text(&row.build)) }
+            td .tight { (health(node.checks)) }
+            td .tight .rank-2 { (cell(NodeRow::PROGRAM.of(&row))) }
             td .number .tight .rank-2 {
                 @if let Some(since) = since { (Age { since: *since, now: scene.cluster.now }) } @else { span .faint { "-" } }
             }
         }
-    }
-}
-
-fn kind(scene: &Scene<'_>, row: &ListedNode) -> &'static str {
-    // The store recognises a server by the service `consul`, which the token may not read, so ask gossip too.
-    let is_server = || scene.cluster.member(&row.name).is_some_and(member::is_server);
-    match row.status {
-        None => "external",
-        Some(_) if row.is_server || is_server() => "server",
-        Some(_) => "client",
     }
 }

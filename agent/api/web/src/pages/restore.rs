@@ -15,7 +15,7 @@ use shared_text::format;
 use super::history;
 use crate::change::{self, CallError, Outcome};
 use crate::diff;
-use crate::elements::{marked, text};
+use crate::elements::{marked, shown, text};
 use crate::failure::Failure;
 use crate::form::Fields;
 use crate::links::ROWS;
@@ -131,7 +131,7 @@ fn changes(plan: &RestorePlan) -> Html {
     html! {
         @for (action, total, mark, title) in groups.into_iter().filter(|(_, total, ..)| *total > 0) {
             @let listed = plan.changes.iter().filter(|change| change.action == action).take(ROWS as usize);
-            @let names = listed.map(|change| text(&change.key)).collect::<Vec<_>>();
+            @let names = listed.map(|change| shown(&change.key)).collect::<Vec<_>>();
             @let more = total.saturating_sub(names.len());
             div .check {
                 p { (marked(mark, &format!("{title}: {}", format::count(total as u64)))) }

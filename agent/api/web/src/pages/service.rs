@@ -1,19 +1,20 @@
 //! One service with its instances.
 
-use std::sync::Arc;
-
-use agent_store::list::{CheckHistory, ListOf, ListPage};
+use agent_store::list::{CheckHistory, ListOf, ListPage, check_row, instance_row};
 use agent_store::query::{Check, InstanceHealth};
 use maud::{Html, html};
-use shared_cluster::health::{Health, is_flapping, is_maintenance};
+use shared_cluster::health::{Health, is_flapping};
 use shared_cluster::mark::Mark;
 use shared_cluster::wording;
-use shared_go::addr::host_optional_port;
 use shared_i18n::t;
+use shared_lists::field::Row;
+use shared_lists::rows::check::CheckRow;
+use shared_lists::rows::instance::InstanceRow;
+use shared_lists::value::Now;
 use shared_time::WallTime;
 
 use super::services::SHOWN;
-use crate::elements::{self, Age, Column, column, first_line, health, marked, text};
+use crate::elements::{self, Age, Column, cell, column, first_line, first_tags, health, marked, shown};
 use crate::failure::Failure;
 use crate::links::ListAddress;
 use crate::request::{Drawn, PageRequest, PageResult, Reply, Scene, View};
@@ -26,8 +27,6 @@ const COLUMNS: &[Column] = &[
     column("SINCE", "", "number tight rank-3"),
 ];
 
-/// The most tags shown for each instance. The page of the instance's node shows all of them.
-const TAGS_MAX: usize = 20;
 /// The period, in microseconds, over which the store counts a check's status changes to detect flapping.
 const RECENT_US: u64 = 10 * 60 * 1_000_000;
 
@@ -56,62 +55,46 @@ pub(super) fn anchor(id: &str) -> String {
 fn draw(scene: &Scene<'_>, name: &str, address: &ListAddress, page: &ListPage) -> Html {
     let rows = page.rows.instances();
     html! {
-        div .title { h1 { (text(name)) } (health(page.counts)) }
-        (elements::filter(scene, SHOWN, address, page, &elements::FilterHelp { example: "status=critical meta.rack=3", fields: "node id address port status check output tag tags meta." }))
+        div .title { h1 { (shown(name)) } (health(page.counts)) }
+        (elements::filter(scene, SHOWN, address, page, &elements::FilterHelp { example: "status=critical meta.rack=3", fields: InstanceRow::fields() }))
         (elements::table(COLUMNS, address, "status", rows.iter().map(|row| instance(scene, row, &page.histories))))
         @if rows.is_empty() { p .empty { (t!("no instance matches")) } }
         (elements::pager(address, page.matched))
     }
 }
 
-fn instance(scene: &Scene<'_>, row: &InstanceHealth, histories: &[CheckHistory]) -> Html {
-    let node = &row.node.fields;
-    let service = &row.service.fields;
-    let link = format!("{}#{}", scene.links.node(&node.name), anchor(&service.id));
-    let at = if service.address.is_empty() { &node.address } else { &service.address };
-    let deciding = deciding_check(&row.checks);
-    let history = deciding.and_then(|check| history(histories, check));
+fn instance(scene: &Scene<'_>, instance: &InstanceHealth, histories: &[CheckHistory]) -> Html {
+    let row = instance_row(&instance.node, &instance.service, instance);
+    let link = format!("{}#{}", scene.links.node(row.node), anchor(row.id));
+    let deciding = row.deciding_check();
+    let stored = deciding.and_then(|it| instance.checks.iter().find(|check| check.fields.id == it.id));
+    let history = stored.and_then(|check| history(histories, check));
+    let mark = deciding.as_ref().map_or(Mark::Good, check_mark);
     html! {
-        tr data-key={ (node.name) "/" (service.id) } {
-            th .name scope="row" { a href=(link) { (text(&node.name)) } }
-            td .tight { (text(&host_optional_port(at, service.port))) }
-            td .tight { (instance_status(&row.checks)) }
+        tr data-key={ (row.node) "/" (row.id) } {
+            th .name scope="row" { a href=(link) { (cell(InstanceRow::NODE.of(&row))) } }
+            td .tight { (cell(InstanceRow::ADDRESS.of(&row))) }
+            td .tight { (marked(mark, &cell(InstanceRow::STATUS.of(&row)))) }
             td .wide {
-                @if let Some(check) = deciding {
-                    (first_line(&wording::check_output::reason(&check.fields.output))) " "
-                    span .faint { (text(&check.fields.name)) }
+                @if deciding.is_some() {
+                    (first_line(&InstanceRow::OUTPUT.of(&row).text(Now::default()))) " "
+                    span .faint { (cell(InstanceRow::CHECK.of(&row))) }
                     (flapping(scene, history))
                 }
-                div .identity {
-                    (text(&service.id))
-                    @for tag in service.tags.iter().take(TAGS_MAX) { " " span .tag { (text(tag)) } }
-                }
+                div .identity { (cell(InstanceRow::ID.of(&row))) " " (first_tags(row.tags)) }
             }
             td .number .tight .rank-3 { (since(scene, history)) }
         }
     }
 }
 
-/// The worst check, which determines the status. Maintenance comes first, then checks of the service itself.
-pub(super) fn deciding_check(checks: &[Arc<Check>]) -> Option<&Arc<Check>> {
-    checks.iter().min_by_key(|check| {
-        let fields = &check.fields;
-        (Health::parse(fields.status_text()), !is_maintenance(&fields.id), fields.service_id.is_empty())
-    })
-}
-
-fn instance_status(checks: &[Arc<Check>]) -> Html {
-    match deciding_check(checks) {
-        _ if checks.iter().any(|check| is_maintenance(&check.fields.id)) => marked(Mark::Suspect, "maint"),
-        Some(check) => check_status(check),
-        None => marked(Mark::Good, "passing"),
-    }
-}
-
 pub(super) fn check_status(check: &Check) -> Html {
-    let status = check.fields.status_text();
-    let word = if is_maintenance(&check.fields.id) { "maint" } else { status };
-    marked(wording::check_mark(&check.fields.id, Health::parse(status)), word)
+    let row = check_row(check);
+    marked(check_mark(&row), &cell(CheckRow::STATUS.of(&row)))
+}
+
+fn check_mark(check: &CheckRow<'_>) -> Mark {
+    wording::check_mark(check.id, Health::parse(check.status))
 }
 
 pub(super) fn history<'a>(histories: &'a [CheckHistory], check: &Check) -> Option<&'a CheckHistory> {

@@ -1,14 +1,15 @@
 //! The list of services.
 
-use agent_store::list::{ListOf, ListPage, ListedService};
+use agent_store::list::{HealthCounts, ListOf, ListPage, ListedService};
 use maud::{Html, html};
 use shared_acl::Resource;
-use shared_cluster::health::HealthCounts;
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
-use shared_text::format;
+use shared_lists::field::Row;
+use shared_lists::health::ServiceState;
+use shared_lists::rows::service::{Selection, ServiceRow};
 
-use crate::elements::{self, Column, column, health, marked, text};
+use crate::elements::{self, Column, cell, column, first_tags, health, marked};
 use crate::links::ListAddress;
 use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
 
@@ -34,40 +35,34 @@ fn draw(scene: &Scene<'_>, address: &ListAddress, page: &ListPage) -> Html {
     let rows = page.rows.services();
     html! {
         div .title { h1 { (t!("Services")) } (health(page.counts)) }
-        (elements::filter(scene, SHOWN, address, page, &elements::FilterHelp { example: "status=critical meta.rack=3", fields: "service name status tag tags instances passing warning critical node meta." }))
+        (elements::filter(scene, SHOWN, address, page, &elements::FilterHelp { example: "status=critical meta.rack=3", fields: Selection::fields(ServiceRow::fields()) }))
         (elements::table(COLUMNS, address, "status", rows.iter().map(|row| service_row(scene, row))))
         @if rows.is_empty() { (elements::empty(scene, SHOWN, page.total, t!("no services"))) }
         (elements::pager(address, page.matched))
     }
 }
 
-fn service_row(scene: &Scene<'_>, row: &ListedService) -> Html {
+fn service_row(scene: &Scene<'_>, service: &ListedService) -> Html {
+    let row = service.row();
+    // Instances with a status that Consul does not define have no glyph.
+    let warning = service.counts.warning.saturating_sub(service.other);
     html! {
         tr data-key=(row.name) {
-            th .name scope="row" { a href=(scene.links.service(&row.name)) { (text(&row.name)) } }
-            td .tight { (status(counts(row))) }
-            td .number .tight .rank-1 { (format::count(row.counts.total().into())) }
-            td .tight { (health(row.counts)) }
-            td .rank-1 { @for tag in row.tags.iter().take(20) { span .tag { (text(tag)) } " " } }
+            th .name scope="row" { a href=(scene.links.service(row.name)) { (cell(ServiceRow::NAME.of(&row))) } }
+            td .tight { (marked(mark(service), &cell(ServiceRow::STATE.of(&row)))) }
+            td .number .tight .rank-1 { (cell(ServiceRow::INSTANCES.of(&row))) }
+            td .tight { (health(HealthCounts { warning, ..service.counts })) }
+            td .rank-1 { (first_tags(row.tags)) }
         }
     }
 }
 
-pub(super) fn counts(row: &ListedService) -> HealthCounts {
-    HealthCounts {
-        passing: row.counts.passing as usize,
-        warning: row.counts.warning as usize,
-        critical: row.counts.critical as usize,
-        other: 0,
+fn mark(service: &ListedService) -> Mark {
+    match service.health_counts().state() {
+        Some(ServiceState::Down) => Mark::Failed,
+        Some(ServiceState::Degraded) => Mark::Warning,
+        Some(ServiceState::Passing) => Mark::Good,
+        Some(ServiceState::Unknown) => Mark::Unknown,
+        None => Mark::Quiet,
     }
-}
-
-fn status(counts: HealthCounts) -> Html {
-    let word = match counts.mark() {
-        Mark::Failed => "down",
-        Mark::Warning => "degraded",
-        Mark::Good => "passing",
-        _ => "-",
-    };
-    marked(counts.mark(), word)
 }

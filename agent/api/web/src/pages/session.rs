@@ -21,7 +21,7 @@ use uuid::Uuid;
 
 use super::{lock, service_impact, sessions};
 use crate::change::{self, Outcome};
-use crate::elements::{marked, text};
+use crate::elements::{marked, shown, text};
 use crate::failure::Failure;
 use crate::links::{ListAddress, ROWS};
 use crate::notices::Notice;
@@ -73,13 +73,13 @@ fn draw(scene: &Scene<'_>, session: &Session, locks: &ListPage, log: &LockLog) -
     let id = fields.id.to_string();
     html! {
         div .title {
-            h1 { (text(&lock::name(session))) }
+            h1 { (shown(&lock::name(session))) }
             div .actions { a href=(scene.links.page(&["sessions", &id, "end"])) aria-keyshortcuts="X" { (t!("End session")) } }
         }
         dl .facts {
             dt { "ID" } dd .code { (id) }
-            dt { (t!("Node")) } dd { a href=(scene.links.node(&fields.node)) { (text(&fields.node)) } }
-            dt { "TTL" } dd { @if fields.ttl().is_none() { (t!("does not expire")) } @else { (sessions::ttl(session)) } }
+            dt { (t!("Node")) } dd { a href=(scene.links.node(&fields.node)) { (shown(&fields.node)) } }
+            dt { "TTL" } dd { @if fields.ttl().is_none() { (t!("does not expire")) } @else { (shown(&fields.ttl)) } }
             dt { (t!("Lock delay")) } dd { (format::millis(millis(session.fields.lock_delay))) }
             dt { (t!("At its end")) } dd { (effect(session)) }
             @if !checks.is_empty() { dt { (t!("Checks")) } dd { (text(&checks.join(", "))) } }
@@ -131,7 +131,7 @@ async fn end(request: PageRequest, session: Arc<Session>, locks: u32) -> PageRes
         let back = scene.links.session(&id.to_string());
         let delay = format::millis(millis(session.fields.lock_delay));
         let content = html! {
-            h1 { (t!("End session")) " " (text(&name)) }
+            h1 { (t!("End session")) " " (shown(&name)) }
             form .dialog method="post" {
                 (scene.token.field())
                 p { (marked(Mark::Warning, t!("The application that uses it loses its locks, maybe without noticing."))) }

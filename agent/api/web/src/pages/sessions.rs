@@ -1,15 +1,16 @@
 //! The list of sessions, and the list of locks.
 
 use agent_store::list::{ListOf, ListPage, ListedLock, ListedSession};
-use agent_store::query::Session;
 use maud::{Html, html};
 use shared_acl::Resource;
 use shared_cluster::locks::LockLog;
 use shared_i18n::t;
+use shared_lists::field::Row;
+use shared_lists::rows::session::{LockRow, SessionRow};
 use shared_text::format;
 
 use super::lock;
-use crate::elements::{self, Age, Column, column, text};
+use crate::elements::{self, Age, Column, column, shown};
 use crate::links::ListAddress;
 use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
 
@@ -56,7 +57,7 @@ fn draw(scene: &Scene<'_>, address: &ListAddress, page: &ListPage) -> Html {
     let rows = page.rows.sessions();
     html! {
         div .title { h1 { (t!("Sessions")) } (lists(scene, "sessions")) }
-        (elements::filter(scene, SHOWN, address, page, &elements::FilterHelp { example: "node=web-1 locks!=0", fields: "session name id node ttl check locks" }))
+        (elements::filter(scene, SHOWN, address, page, &elements::FilterHelp { example: "node=web-1 locks!=0", fields: SessionRow::fields() }))
         (elements::table(SESSIONS, address, "session", rows.iter().map(|row| session_row(scene, row))))
         @if rows.is_empty() { (elements::empty(scene, SHOWN, page.total, t!("no sessions"))) }
         (elements::pager(address, page.matched))
@@ -68,19 +69,13 @@ fn session_row(scene: &Scene<'_>, row: &ListedSession) -> Html {
     let id = fields.id.to_string();
     html! {
         tr data-key=(id) {
-            th .name scope="row" { a href=(scene.links.session(&id)) { (text(&lock::name(&row.session))) } }
-            td { a href=(scene.links.node(&fields.node)) { (text(&fields.node)) } }
-            td .number .tight .rank-1 { (ttl(&row.session)) }
+            th .name scope="row" { a href=(scene.links.session(&id)) { (shown(&lock::name(&row.session))) } }
+            td { a href=(scene.links.node(&fields.node)) { (shown(&fields.node)) } }
+            td .number .tight .rank-1 { (shown(&fields.ttl)) }
             td .number .tight { (format::count(row.locks.into())) }
             td .tight .rank-3 .code { (id) }
         }
     }
-}
-
-/// Returns a session's TTL as text, or `-` if the session does not expire.
-pub(super) fn ttl(session: &Session) -> String {
-    let ttl = &session.fields.ttl;
-    if session.fields.ttl().is_none() { "-".to_owned() } else { text(ttl).into_owned() }
 }
 
 pub(super) async fn locks(request: PageRequest) -> PageResult {
@@ -98,7 +93,7 @@ fn draw_locks(scene: &Scene<'_>, address: &ListAddress, page: &ListPage, log: &L
     let rows = page.rows.locks();
     html! {
         div .title { h1 { (t!("Locks")) } (lists(scene, "locks")) }
-        (elements::filter(scene, SHOWN, address, page, &elements::FilterHelp { example: "node=web-1", fields: "key session name id node" }))
+        (elements::filter(scene, SHOWN, address, page, &elements::FilterHelp { example: "node=web-1", fields: LockRow::fields() }))
         (locks_table(scene, address, page.total, rows, log))
         (elements::pager(address, page.matched))
     }
@@ -123,9 +118,9 @@ fn lock_row(scene: &Scene<'_>, row: &ListedLock, log: &LockLog) -> Html {
     let id = fields.id.to_string();
     html! {
         tr data-key=(row.key) {
-            th .name scope="row" { a href=(scene.links.key(&row.key, Some("edit"))) { (text(&row.key)) } }
-            td { a href=(scene.links.session(&id)) { (text(&lock::name(&row.session))) } }
-            td .rank-1 { a href=(scene.links.node(&fields.node)) { (text(&fields.node)) } }
+            th .name scope="row" { a href=(scene.links.key(&row.key, Some("edit"))) { (shown(&row.key)) } }
+            td { a href=(scene.links.session(&id)) { (shown(&lock::name(&row.session))) } }
+            td .rank-1 { a href=(scene.links.node(&fields.node)) { (shown(&fields.node)) } }
             td .number .tight {
                 @if let Some(since) = log.held_since(&row.key, &id) { (Age { since, now: scene.cluster.now }) }
                 @else { span .faint { "-" } }

@@ -1,51 +1,29 @@
 //! The folders and keys directly under a prefix, as in a file system with `/` between the names.
 
-use std::cmp::Ordering;
-
-use shared_text::row_filter::RowFilter;
+use shared_lists::filter::Filter;
+use shared_lists::order::sort;
+use shared_lists::rows::key::{Entry, KeyRow};
 
 use super::super::kv::{FolderItem, Kv};
 use super::super::list::{ListPage, ListQuery, ListRows, ListedEntry, ListedKey};
-use super::super::record::KvEntry;
-use super::{Order, count, take};
+use super::{count, take};
 
-pub(super) fn list(kv: &Kv, prefix: &str, query: &ListQuery, filter: &RowFilter) -> ListPage {
-    let mut total = 0;
-    let mut rows = Vec::new();
-    for item in kv.folder(prefix) {
-        total += 1;
-        let name = item.key().strip_prefix(prefix).unwrap_or_default();
-        let admits = filter.matches(|field, test| match field {
-            None | Some("key" | "name") => test(name),
-            Some("flags") => item.entry().is_some_and(|entry| test(&entry.flags.to_string())),
-            Some(_) => false,
-        });
-        if admits {
-            rows.push(item);
-        }
-    }
-    let order = Order::of(query);
-    if !order.column.is_empty() {
-        // The sort is stable, so rows that compare equal stay in the order of their names.
-        rows.sort_by(|a, b| compare(a, b, order));
-    }
+pub(super) fn list(kv: &Kv, prefix: &str, query: &ListQuery) -> ListPage {
+    let filter = Filter::of::<KeyRow<'_>>(&query.filter);
+    let mut rows: Vec<_> = kv.folder(prefix).into_iter().collect();
+    let total = count(rows.len());
+    rows.retain(|item| filter.admits(&row(prefix, item)));
     let matched = count(rows.len());
-    let rows = take(rows, query).into_iter().map(|item| ListedKey {
-        key: item.key().to_owned(),
-        entry: item.entry().map(|entry| ListedEntry {
-            bytes: entry.value.len() as u64,
-            flags: entry.flags,
-            modify_index: entry.modify_index,
-        }),
-    });
+    let rows = take(sort(rows, &query.order, |item| row(prefix, item)), query);
+    let rows = rows.iter().map(|item| ListedKey { key: item.key().to_owned(), entry: entry(item) });
     ListPage { total, matched, rows: ListRows::Keys(rows.collect()), ..ListPage::default() }
 }
 
-fn compare(a: &FolderItem<'_>, b: &FolderItem<'_>, order: Order<'_>) -> Ordering {
-    let by = |of: fn(&KvEntry) -> u64| (b.entry().map(of)).cmp(&a.entry().map(of));
-    order.apply(match order.column {
-        "size" => by(|entry| entry.value.len() as u64),
-        "changed" => by(|entry| entry.modify_index),
-        _ => a.key().cmp(b.key()),
-    })
+fn row<'a>(folder: &'a str, item: &FolderItem<'a>) -> KeyRow<'a> {
+    KeyRow { folder, key: item.key(), entry: entry(item).map(Entry::from) }
+}
+
+fn entry(item: &FolderItem<'_>) -> Option<ListedEntry> {
+    let entry = item.entry()?;
+    Some(ListedEntry { bytes: entry.value.len() as u64, flags: entry.flags, modify_index: entry.modify_index })
 }

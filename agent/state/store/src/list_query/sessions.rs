@@ -2,82 +2,62 @@
 
 use std::sync::Arc;
 
-use shared_text::row_filter::RowFilter;
+use shared_lists::filter::Filter;
+use shared_lists::order::sort;
+use shared_lists::rows::session::{LockRow, SessionRow};
 
 use super::super::Store;
-use super::super::list::{ListPage, ListQuery, ListRows, ListedLock, ListedSession};
+use super::super::list::{ListPage, ListQuery, ListRows, ListedLock, ListedSession, session_row};
 use super::super::record::Session;
-use super::{Order, count, take};
+use super::{count, take};
 
-pub(super) fn list(store: &Store, query: &ListQuery, filter: &RowFilter) -> ListPage {
-    let mut total = 0;
-    let mut rows: Vec<ListedSession> = Vec::new();
-    for session in store.sessions.all() {
-        total += 1;
-        let locks = count(store.kv.held_by(&session.fields.id).count());
-        if filter.matches(|field, test| match field {
-            Some("locks") => test(&locks.to_string()),
-            Some("ttl") => test(&session.fields.ttl),
-            Some("check") => session.fields.check_ids().any(test),
-            field => session_field(session, field, test),
-        }) {
-            rows.push(ListedSession { session: Arc::clone(session), locks });
-        }
-    }
-    let order = Order::of(query);
-    rows.sort_by(|a, b| {
-        let x = &a.session;
-        let y = &b.session;
-        order.apply(match order.column {
-            "locks" => b.locks.cmp(&a.locks),
-            "node" => x.fields.node.cmp(&y.fields.node),
-            "ttl" => x.fields.ttl().cmp(&y.fields.ttl()),
-            "created" => y.create_index.cmp(&x.create_index),
-            _ => x.fields.name.cmp(&y.fields.name),
-        })
-    });
+/// A session with its ID as text, and the keys that it holds.
+struct Holder<'a> {
+    session: &'a Arc<Session>,
+    id: String,
+    keys: Vec<&'a str>,
+}
+
+pub(super) fn list(store: &Store, query: &ListQuery) -> ListPage {
+    let filter = Filter::of::<SessionRow<'_>>(&query.filter);
+    let all = holders(store);
+    let rows: Vec<_> = all.iter().filter(|holder| filter.admits(&holder.row())).collect();
     let matched = count(rows.len());
-    ListPage { total, matched, rows: ListRows::Sessions(take(rows, query)), ..ListPage::default() }
+    let rows = take(sort(rows, &query.order, |holder| holder.row()), query);
+    let rows = rows.iter().map(|it| ListedSession { session: Arc::clone(it.session), locks: count(it.keys.len()) });
+    ListPage { total: count(all.len()), matched, rows: ListRows::Sessions(rows.collect()), ..ListPage::default() }
 }
 
 /// The locked keys with their holders.
-pub(super) fn locks(store: &Store, query: &ListQuery, filter: &RowFilter) -> ListPage {
-    let mut total = 0;
-    let mut rows: Vec<ListedLock> = Vec::new();
-    for session in store.sessions.all() {
-        for key in store.kv.held_by(&session.fields.id) {
-            total += 1;
-            if filter.matches(|field, test| match field {
-                None => test(key) || session_field(session, None, test),
-                Some("key") => test(key),
-                field => session_field(session, field, test),
-            }) {
-                rows.push(ListedLock { key: key.to_string(), session: Arc::clone(session) });
-            }
-        }
-    }
-    let order = Order::of(query);
-    rows.sort_by(|a, b| {
-        let x = &a.session.fields;
-        let y = &b.session.fields;
-        let by_column = order.apply(match order.column {
-            "session" => x.name.cmp(&y.name),
-            "node" => x.node.cmp(&y.node),
-            _ => a.key.cmp(&b.key),
-        });
-        by_column.then_with(|| a.key.cmp(&b.key))
-    });
+pub(super) fn locks(store: &Store, query: &ListQuery) -> ListPage {
+    let filter = Filter::of::<LockRow<'_>>(&query.filter);
+    let holders = holders(store);
+    let mut rows: Vec<_> = holders.iter().flat_map(|it| it.keys.iter().map(move |key| (*key, it))).collect();
+    let total = count(rows.len());
+    rows.retain(|(key, holder)| filter.admits(&holder.lock_row(key)));
+    rows.sort_by_key(|(key, _)| *key);
     let matched = count(rows.len());
-    ListPage { total, matched, rows: ListRows::Locks(take(rows, query)), ..ListPage::default() }
+    let rows = take(sort(rows, &query.order, |&(key, holder)| holder.lock_row(key)), query);
+    let rows = rows.into_iter().map(|(key, it)| ListedLock { key: key.to_owned(), session: Arc::clone(it.session) });
+    ListPage { total, matched, rows: ListRows::Locks(rows.collect()), ..ListPage::default() }
 }
 
-fn session_field(session: &Session, field: Option<&str>, test: &dyn Fn(&str) -> bool) -> bool {
-    let fields = &session.fields;
-    let name = || test(&fields.name) || test(&fields.id.to_string());
-    match field {
-        None => name() || test(&fields.node),
-        Some("session" | "name" | "id") => name(),
-        Some("node") => test(&fields.node),
-        Some(_) => false,
+fn holders(store: &Store) -> Vec<Holder<'_>> {
+    let mut holders = Vec::new();
+    for session in store.sessions.all() {
+        let keys = store.kv.held_by(&session.fields.id).map(|key| &**key).collect();
+        holders.push(Holder { session, id: session.fields.id.to_string(), keys });
+    }
+    holders
+}
+
+impl Holder<'_> {
+    fn row(&self) -> SessionRow<'_> {
+        session_row(self.session, &self.id, self.keys.clone())
+    }
+
+    fn lock_row<'a>(&'a self, key: &'a str) -> LockRow<'a> {
+        let fields = &self.session.fields;
+        LockRow { key, session_id: &self.id, session_name: Some(&fields.name), node: Some(&fields.node) }
     }
 }

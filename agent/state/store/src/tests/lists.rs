@@ -81,6 +81,9 @@ fn services_are_counted_by_status_and_filtered() {
     check("meta.rack=1", "", &["web 1/1/0"]);
     check("node=n3", "", &["web 0/0/1", "db 1/0/0"]);
     check("node=n1 or service=db", "", &["db 1/0/0", "web 1/0/0"]);
+    check("node=n1 or node=n3", "", &["web 1/0/1", "db 1/0/0"]);
+    check("status=degraded", "", &["web 1/1/1"]);
+    check("status=down node=n3", "", &["web 0/0/1"]);
 }
 
 #[test]
@@ -108,10 +111,11 @@ fn members_that_are_not_alive_are_among_the_nodes() {
         address: "10.0.0.9".to_owned(),
         status,
         is_server: false,
-        build: "1.9".to_owned(),
+        build: "Consul 1.9".to_owned(),
+        role: None,
     };
     let members = vec![member("N2", MemberStatus::Failed), member("gone", MemberStatus::Left)];
-    let of = || ListOf::Nodes { members: members.clone(), build: "1.8.7".to_owned() };
+    let of = || ListOf::Nodes { members: members.clone(), build: "Consul 1.8.7".to_owned() };
     check_rows(&replica, of(), ("", ""), &["n2", "n3", "n1", "gone"]);
     check_rows(&replica, of(), ("", "node"), &["gone", "n1", "n2", "n3"]);
     check_rows(&replica, of(), ("status=left or meta.rack=3", ""), &["n3", "gone"]);
@@ -121,6 +125,29 @@ fn members_that_are_not_alive_are_among_the_nodes() {
     let [ListedNode { node: None, status: Some(MemberStatus::Left), services: 0, .. }] = &rows[..] else {
         panic!("{rows:?}")
     };
+}
+
+#[test]
+fn roles_and_maintenance_are_found_as_statuses() {
+    let mut replica = replica();
+    let mut drained = node("n2", "10.0.0.1");
+    drained.skip_node_update = true;
+    drained.checks = vec![check("_node_maintenance", "", CheckStatus::Critical)];
+    replica.register(drained);
+    let leader = ListedMember {
+        name: "n1".to_owned(),
+        address: "10.0.0.1".to_owned(),
+        status: MemberStatus::Alive,
+        is_server: true,
+        build: String::new(),
+        role: Some("leader".to_owned()),
+    };
+    let nodes = || ListOf::Nodes { members: vec![leader.clone()], build: String::new() };
+    check_rows(&replica, nodes(), ("status=leader status=alive", ""), &["n1"]);
+    check_rows(&replica, nodes(), ("status=maint", ""), &["n2"]);
+    let instances = || ListOf::Instances { service: "web".to_owned() };
+    check_rows(&replica, instances(), ("status=maint status=critical", ""), &["n2 web"]);
+    check_rows(&replica, instances(), ("v1 10.0.0.1 n1", ""), &["n1 web"]);
 }
 
 #[test]
@@ -181,7 +208,8 @@ fn sessions_are_listed_with_their_locks() {
     };
     sessions("", "", &["backup 1", "idle 0", "job 2"]);
     sessions("", "locks", &["job 2", "backup 1", "idle 0"]);
-    sessions("", "-ttl", &["job 2", "idle 0", "backup 1"]);
+    sessions("", "ttl", &["job 2", "idle 0", "backup 1"]);
+    sessions("ttl>5s locks>1 key=b", "", &["job 2"]);
     sessions("node=n1 locks!=0", "", &["backup 1"]);
     sessions("00000000-0000-0000-0000-000000000003", "", &["idle 0"]);
     let locks = |filter: &str, order: &str, expected: &[&str]| {

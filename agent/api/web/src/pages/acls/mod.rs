@@ -17,13 +17,16 @@ use maud::{Html, html};
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::Confirmation;
 use shared_i18n::t;
-use shared_text::row_filter::RowFilter;
+use shared_lists::field::{self, Field, Row, RowField};
+use shared_lists::filter::{Filter, quote};
+use shared_lists::order::sort;
+use shared_lists::value::{Now, Value};
 use shared_time::WallTime;
 use uuid::Uuid;
 
 use self::dependents::Guard;
 use crate::change;
-use crate::elements::{self, Clock, Column, column, marked, text};
+use crate::elements::{self, Clock, Column, column, marked, shown, text};
 use crate::failure::{Failure, Hidden};
 use crate::links::{Links, ListAddress, ROWS};
 use crate::notices::Notice;
@@ -220,20 +223,14 @@ fn address(links: &Links, kind: Kind, id: Uuid, action: &str) -> String {
 async fn list(request: PageRequest, kind: Kind) -> PageResult {
     let address = request.list_address(&[]);
     let all = read(&request, kind, None).await?;
-    let filter = RowFilter::parse(address.filter.as_str());
+    let filter = Filter::of::<&Item>(&address.filter);
     let total = u32::try_from(all.len()).unwrap_or(u32::MAX);
-    let mut rows: Vec<Item> =
-        all.into_iter().filter(|item| filter.matches(|field, test| item.matches(field, test))).collect();
-    let (column, is_reversed) = match address.sort.strip_prefix('-') {
-        Some(column) => (column, true),
-        None => (address.sort.as_str(), false),
-    };
-    rows.sort_by_cached_key(|item| item.sort_key(column));
-    if is_reversed {
-        rows.reverse();
-    }
+    let now = Now { at: request.cluster.now, utc_offset_s: 0 };
+    let mut rows: Vec<&Item> = all.iter().filter(|item| filter.matches(now, &|at| item.value(at))).collect();
+    rows.sort_by_key(|item| &item.name);
+    let rows = sort(rows, &address.sort, |item| *item);
     let page = ListPage { total, matched: u32::try_from(rows.len()).unwrap_or(u32::MAX), ..ListPage::default() };
-    let rows: Vec<Item> = rows.into_iter().skip(address.skip() as usize).take(ROWS as usize).collect();
+    let rows: Vec<Item> = rows.into_iter().skip(address.skip() as usize).take(ROWS as usize).cloned().collect();
     View::new("", move |scene| Drawn {
         title: kind.title().to_owned(),
         content: draw_list(scene, kind, &address, &page, &rows),
@@ -241,39 +238,34 @@ async fn list(request: PageRequest, kind: Kind) -> PageResult {
     .reply()
 }
 
-impl Item {
-    fn matches(&self, field: Option<&str>, test: &dyn Fn(&str) -> bool) -> bool {
-        let policy = || self.policies.iter().any(|policy| test(&policy.name));
-        let role = || self.roles.iter().any(|role| test(&role.name));
-        let service = || self.grants.service_identities.iter().any(|identity| test(&identity.service));
-        match field {
-            None => test(&self.name) || test(&self.id.to_string()) || policy() || role() || service(),
-            Some("name") => test(&self.name),
-            Some("description") => test(&self.description),
-            Some("id" | "accessor") => test(&self.id.to_string()),
-            Some("policy" | "policies") => policy(),
-            Some("role" | "roles") => role(),
-            Some("service") => service(),
-            Some("node") => self.grants.node_identities.iter().any(|identity| test(&identity.node)),
-            Some("login" | "method") => test(&self.auth_method),
-            Some("rules") => test(&self.rules),
-            Some(_) => false,
-        }
-    }
+impl<'a> Row<'a> for &'a Item {
+    const FIELDS: &'a [RowField<'a, Self>] = &[
+        RowField::new(Field::text(&["name"]), |item| item.name.as_str().into()),
+        RowField::new(Field::text(&["description"]), |item| Value::prose(item.description.as_str())),
+        RowField::new(Field::text(&["id", "accessor"]), |item| item.id.to_string().into()),
+        RowField::new(Field::text(&["policy", "policies"]), |item| link_names(&item.policies)),
+        RowField::new(Field::text(&["role", "roles"]), |item| link_names(&item.roles)),
+        RowField::new(Field::text(&["service"]), |item| {
+            Value::Names(item.grants.service_identities.iter().map(|identity| &*identity.service).collect())
+        }),
+        RowField::new(Field::text(&["node"]).unsearched(), |item| {
+            Value::Names(item.grants.node_identities.iter().map(|identity| &*identity.node).collect())
+        }),
+        RowField::new(Field::text(&["login", "method"]).unsearched(), |item| item.auth_method.as_str().into()),
+        RowField::new(Field::text(&["rules"]).unsearched(), |item| Value::prose(item.rules.as_str())),
+        RowField::new(Field::new(field::Kind::Time, &["expires"]), |item| {
+            item.expires_at.map_or(Value::Inapplicable, Value::DateTime)
+        }),
+        // The page shows the date too.
+        RowField::new(Field::text(&["expires"]), |item| {
+            item.expires_at.map_or(Value::Empty, |at| Clock(at).text().into())
+        }),
+    ];
+    const ORDER: &'static str = "name";
+}
 
-    fn sort_key(&self, column: &str) -> (String, String) {
-        let first = |links: &[AclLink]| links.first().map_or(String::new(), |link| link.name.clone());
-        let key = match column {
-            "description" => self.description.clone(),
-            "policies" => first(&self.policies),
-            "roles" => first(&self.roles),
-            "id" => self.id.to_string(),
-            // Tokens that do not expire come last.
-            "expires" => self.expires_at.map_or("~".to_owned(), |at| at.to_string()),
-            _ => String::new(),
-        };
-        (key, self.name.to_lowercase())
-    }
+fn link_names(links: &[AclLink]) -> Value<'_> {
+    Value::Names(links.iter().map(|link| &*link.name).collect())
 }
 
 fn lists(scene: &Scene<'_>, here: Option<Kind>) -> Html {
@@ -294,7 +286,7 @@ fn draw_list(scene: &Scene<'_>, kind: Kind, address: &ListAddress, page: &ListPa
             (lists(scene, Some(kind)))
             div .actions { a href=(scene.links.page(&["acls", kind.path(), "create"])) aria-keyshortcuts="n" { (t!("Create")) } }
         }
-        (elements::filter(scene, &[], address, page, &elements::FilterHelp { example: if kind == Kind::Token { "policy=web" } else { "" }, fields: "name description id accessor policy policies role roles service node login method rules" }))
+        (elements::filter(scene, &[], address, page, &elements::FilterHelp { example: if kind == Kind::Token { "policy=web" } else { "" }, fields: <&Item>::fields() }))
         (elements::table(kind.columns(), address, "name", rows.iter().map(|row| draw_row(scene, kind, row))))
         @if rows.is_empty() { p .empty { (t!("none")) } }
         (elements::pager(address, page.matched))
@@ -304,7 +296,7 @@ fn draw_list(scene: &Scene<'_>, kind: Kind, address: &ListAddress, page: &ListPa
 fn draw_row(scene: &Scene<'_>, kind: Kind, row: &Item) -> Html {
     html! {
         tr data-key=(row.id) {
-            th .name scope="row" { a href=(self::address(scene.links, kind, row.id, "")) { (text(&row.name)) } }
+            th .name scope="row" { a href=(self::address(scene.links, kind, row.id, "")) { (shown(&row.name)) } }
             @if kind != Kind::Token { td .rank-1 { (text(&row.description)) } }
             @if kind != Kind::Policy { td { (tags(scene, Kind::Policy, &row.policies)) } }
             @if kind == Kind::Token {
@@ -323,11 +315,11 @@ fn tags(scene: &Scene<'_>, kind: Kind, links: &[AclLink]) -> Html {
 fn draw_item(scene: &Scene<'_>, kind: Kind, item: &Item) -> Html {
     let with_it = |list: Kind, field: &str| {
         scene.links.page(&["acls", list.path()])
-            + &crate::links::query([("filter", &*format!("{field}={}", item.name))])
+            + &crate::links::query([("filter", &*format!("{field}={}", quote(&item.name)))])
     };
     html! {
         div .title {
-            h1 { (text(&item.name)) }
+            h1 { (shown(&item.name)) }
             div .actions {
                 a href=(address(scene.links, kind, item.id, "edit")) aria-keyshortcuts="e" { (t!("Edit")) }
                 a href=(address(scene.links, kind, item.id, "delete")) aria-keyshortcuts="D" { (t!("Delete")) }
@@ -400,7 +392,7 @@ async fn delete(request: PageRequest, kind: Kind, item: Item) -> PageResult {
             Kind::Policy | Kind::Role => t!("Tokens that have it lose these permissions at once."),
         };
         let content = html! {
-            h1 { (t!("Delete")) " " (text(&item.name)) }
+            h1 { (t!("Delete")) " " (shown(&item.name)) }
             form .dialog method="post" {
                 (scene.token.field())
                 p { (marked(Mark::Warning, effect)) }

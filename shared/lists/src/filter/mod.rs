@@ -1,0 +1,296 @@
+//! The filter language of all lists: `text`, `field=value`, `field~regex`, `field>bound`, their negations with `!`, a
+//! blank for *and*, `or`, and quotes around any text.
+//!
+//! A filter is parsed for the fields of one list, because `x=y` is plain text unless `x` is one of them.
+
+mod bound;
+mod syntax;
+mod text_test;
+
+use std::ops::Range;
+
+use self::bound::Comparison;
+pub use self::syntax::quote;
+use self::syntax::{Condition, Operator, Token, Word};
+use self::text_test::TextTest;
+use crate::field::{Field, Kind, Row};
+use crate::shown;
+use crate::value::{Now, Value};
+
+/// Maximum filter length in bytes.
+pub const TEXT_MAX: usize = 1_000;
+/// The most terms of a filter. The time per row grows with them.
+const TERMS_MAX: usize = 50;
+/// The most highlighted parts in one text.
+const HIGHLIGHTS_MAX: usize = 20;
+
+/// A row's value of the field with an index.
+pub type Values<'v, 'a> = &'v dyn Fn(usize) -> Value<'a>;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Filter {
+    /// A row passes if it matches all terms of any one alternative.
+    alternatives: Vec<Vec<Term>>,
+    /// Why a part of the text does not apply. A script must fail with it.
+    pub error: Option<Error>,
+    /// The first word that looks like a condition, but names no field. It is searched as text; a front end names the
+    /// fields if no row matches.
+    pub unknown_field: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    #[error("the filter is longer than {TEXT_MAX} bytes")]
+    TooLong,
+    #[error("the filter has more than {TERMS_MAX} terms")]
+    TooManyTerms,
+    #[error("{word} needs a value")]
+    NoValue { word: String },
+    /// The term applies nevertheless, with the text up to the end.
+    #[error("{word} needs a closing quote")]
+    OpenQuote { word: String },
+    #[error("invalid regular expression: {reason}")]
+    Pattern { reason: String },
+    #[error("{field} is text; < and > compare only numbers, ages and times")]
+    NotComparable { field: String },
+    #[error("{word} needs {expected}")]
+    Bound { word: String, expected: &'static str },
+}
+
+impl Error {
+    /// Whether the text is merely unfinished, as while the user is typing.
+    pub fn is_unfinished(&self) -> bool {
+        matches!(self, Self::NoValue { .. } | Self::OpenQuote { .. })
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Term {
+    /// The indexes of the fields to test.
+    fields: Vec<usize>,
+    test: Test,
+    is_negated: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Test {
+    /// A word without a field. It is a part of a text, or the whole of a number, age or time.
+    Word(TextTest),
+    Field(TextTest),
+    /// Tests the value of one key of [`Value::Pairs`].
+    Key(String, TextTest),
+    Compare(Comparison),
+}
+
+impl Filter {
+    pub fn parse(text: &str, fields: &[Field]) -> Self {
+        Self::with_aliases(text, fields, &|_, _| false)
+    }
+
+    /// Parses a filter for the rows of type `R`.
+    pub fn of<'a, R: Row<'a>>(text: &str) -> Self {
+        Self::parse(text, &R::fields())
+    }
+
+    /// Like [`Self::parse`], for a list with names that come from its data. `is_alias` returns whether a name in lower
+    /// case stands for the field with an index.
+    pub fn with_aliases(text: &str, fields: &[Field], is_alias: &dyn Fn(&str, usize) -> bool) -> Self {
+        if text.len() > TEXT_MAX {
+            return Self { error: Some(Error::TooLong), ..Self::default() };
+        }
+        let tokens = syntax::tokens(text);
+        if tokens.iter().filter(|token| matches!(token, Token::Word(_))).count() > TERMS_MAX {
+            return Self { error: Some(Error::TooManyTerms), ..Self::default() };
+        }
+        let mut filter = Self::default();
+        let mut terms = Vec::new();
+        for token in tokens {
+            match token {
+                Token::Or => filter.alternatives.push(std::mem::take(&mut terms)),
+                Token::Word(word) => match filter.term(&word, fields, is_alias) {
+                    Ok(term) => terms.push(term),
+                    Err(error) => filter.note(error),
+                },
+            }
+        }
+        filter.alternatives.push(terms);
+        // An empty side of `or` would match every row.
+        filter.alternatives.retain(|terms| !terms.is_empty());
+        filter
+    }
+
+    pub fn is_active(&self) -> bool {
+        !self.alternatives.is_empty()
+    }
+
+    /// Whether a row of the type for which the filter was parsed passes. Such rows have no ages or times.
+    pub fn admits<'a>(&self, row: &impl Row<'a>) -> bool {
+        self.matches(Now::default(), &|at| row.value(at))
+    }
+
+    pub fn matches(&self, now: Now, values: Values<'_, '_>) -> bool {
+        self.matches_cached(now, values, None)
+    }
+
+    /// Like [`Self::matches`], but several times faster with the row's [`search_text`].
+    pub fn matches_cached(&self, now: Now, values: Values<'_, '_>, search_text: Option<&str>) -> bool {
+        let holds = |term: &Term| term.finds(now, values, search_text) != term.is_negated;
+        !self.is_active() || self.alternatives.iter().any(|terms| terms.iter().all(holds))
+    }
+
+    /// Whether a term names the field with this index.
+    pub fn names(&self, field: usize) -> bool {
+        self.terms().any(|term| !matches!(term.test, Test::Word(_)) && term.fields.contains(&field))
+    }
+
+    /// Whether every row that passes this filter surely passes `other` too, as when the user has typed one more letter.
+    pub fn narrows(&self, other: &Self) -> bool {
+        match (&self.alternatives[..], &other.alternatives[..]) {
+            (_, []) => true,
+            ([terms], [others]) => {
+                terms.len() >= others.len() && terms.iter().zip(others).all(|(term, other)| term.narrows(other))
+            }
+            _ => false,
+        }
+    }
+
+    /// The parts of a field's text that match, as byte ranges.
+    pub fn highlights(&self, field: usize, kind: Kind, text: &str) -> Vec<Range<usize>> {
+        let terms = self.terms().filter(|term| !term.is_negated && term.fields.contains(&field));
+        let parts = terms.flat_map(|term| match &term.test {
+            Test::Word(word) if kind != Kind::Text && !word.equals(text) => Vec::new(),
+            Test::Word(test) | Test::Field(test) => test.find(text, HIGHLIGHTS_MAX),
+            Test::Key(..) | Test::Compare(_) => Vec::new(),
+        });
+        parts.take(HIGHLIGHTS_MAX).collect()
+    }
+
+    /// Splits each alternative into two filters: the terms about the fields before the index `first`, and the terms
+    /// about the others. An empty filter gives one pair that admits everything.
+    pub(crate) fn split(&self, first: usize) -> Vec<(Self, Self)> {
+        let of = |terms: Vec<Term>| Self { alternatives: vec![terms], ..Self::default() };
+        let pair = |terms: &Vec<Term>| {
+            let (before, others) = terms.iter().cloned().partition(|term| term.fields.iter().all(|at| *at < first));
+            (of(before), of(others))
+        };
+        if self.is_active() { self.alternatives.iter().map(pair).collect() } else { vec![Default::default()] }
+    }
+
+    fn terms(&self) -> impl Iterator<Item = &Term> {
+        self.alternatives.iter().flatten()
+    }
+
+    /// Keeps the first error, but prefers one that more typing does not cure.
+    fn note(&mut self, error: Error) {
+        if self.error.as_ref().is_none_or(|known| known.is_unfinished() && !error.is_unfinished()) {
+            self.error = Some(error);
+        }
+    }
+
+    fn term(&mut self, word: &Word<'_>, fields: &[Field], alias: &dyn Fn(&str, usize) -> bool) -> Result<Term, Error> {
+        if word.is_open {
+            self.note(Error::OpenQuote { word: word.typed.to_owned() });
+        }
+        let select = |is_selected: &dyn Fn(usize) -> bool| (0..fields.len()).filter(|at| is_selected(*at)).collect();
+        if let Some(condition) = &word.condition {
+            let name = text_test::fold(condition.field);
+            let named: Vec<usize> = select(&|at| fields[at].names.contains(&&*name) || alias(&name, at));
+            if !named.is_empty() {
+                return Term::of_condition(word, condition, fields, named, None);
+            }
+            if let Some(key) = fields.iter().find_map(|field| field.key_in(&name)) {
+                let keyed = select(&|at| fields[at].key_in(&name) == Some(key));
+                return Term::of_condition(word, condition, fields, keyed, Some(key));
+            }
+            self.unknown_field.get_or_insert_with(|| condition.field.to_owned());
+        }
+        if word.text.is_empty() {
+            return Err(Error::NoValue { word: word.typed.to_owned() });
+        }
+        let test = Test::Word(TextTest::contains(&word.text));
+        Ok(Term { fields: select(&|at| fields[at].is_searched), test, is_negated: word.is_negated })
+    }
+}
+
+/// Appends the texts of a row in which a word without a field is searched, for [`Filter::matches_cached`]. They do not
+/// depend on the time.
+pub fn search_text(fields: &[Field], values: Values<'_, '_>, out: &mut String) {
+    let searched = (0..fields.len()).filter(|at| fields[*at].is_searched).map(values);
+    for value in searched.filter(|value| value.kind() == Some(Kind::Text)) {
+        value.any(Now::default(), &mut |text| {
+            out.push_str(text);
+            out.push('\n');
+            false
+        });
+    }
+}
+
+impl Term {
+    fn of_condition(
+        word: &Word<'_>,
+        condition: &Condition<'_>,
+        fields: &[Field],
+        named: Vec<usize>,
+        key: Option<&str>,
+    ) -> Result<Self, Error> {
+        let kind = named.iter().map(|at| fields[*at].kind).find(|kind| *kind != Kind::Text);
+        let value = || condition.value.as_deref().ok_or_else(|| Error::NoValue { word: word.typed.to_owned() });
+        let of_text = |test| match key {
+            Some(key) => Test::Key(key.to_owned(), test),
+            None => Test::Field(test),
+        };
+        let test = match (condition.operator, kind) {
+            (Operator::Equals, _) => of_text(TextTest::is(value()?)),
+            (Operator::Matches, _) => of_text(TextTest::pattern(value()?)?),
+            (Operator::Compares(_), None) => return Err(Error::NotComparable { field: condition.field.to_owned() }),
+            (Operator::Compares(relation), Some(kind)) => {
+                let invalid = || Error::Bound { word: word.typed.to_owned(), expected: bound::expected(kind) };
+                Test::Compare(Comparison::parse(relation, kind, value()?).ok_or_else(invalid)?)
+            }
+        };
+        Ok(Self { fields: named, test, is_negated: word.is_negated != condition.is_negated })
+    }
+
+    fn finds(&self, now: Now, values: Values<'_, '_>, search_text: Option<&str>) -> bool {
+        if let (Test::Word(word), Some(text)) = (&self.test, search_text)
+            && word.is_plain()
+        {
+            return word.passes(text);
+        }
+        self.fields.iter().any(|at| self.test.passes(&values(*at), now))
+    }
+
+    fn narrows(&self, other: &Self) -> bool {
+        let is_longer = match (&self.test, &other.test) {
+            (Test::Word(word), Test::Word(part)) => word.is_plain() && word.includes(part),
+            _ => false,
+        };
+        self == other || (!self.is_negated && !other.is_negated && is_longer)
+    }
+}
+
+impl Test {
+    fn passes(&self, value: &Value<'_>, now: Now) -> bool {
+        match self {
+            Self::Word(word) if value.kind() != Some(Kind::Text) => {
+                word.may_be_measure && any_text(value, now, word.may_be_shown, &|text| word.equals(text))
+            }
+            Self::Word(test) | Self::Field(test) => any_text(value, now, test.may_be_shown, &|text| test.passes(text)),
+            Self::Key(key, test) => {
+                let Value::Pairs(pairs) = value else { return false };
+                let mut values = pairs.iter().filter(|(name, _)| text_test::fold(name) == **key);
+                values.any(|(_, value)| test.passes(value))
+            }
+            Self::Compare(comparison) => comparison.holds(value, now),
+        }
+    }
+}
+
+/// Whether an exact text of the value passes, or, with `also_shown`, its text as shown.
+fn any_text(value: &Value<'_>, now: Now, also_shown: bool, test: &dyn Fn(&str) -> bool) -> bool {
+    let passes_shown = || match value {
+        Value::Text(text) => test(&shared_text::format::clean(text)) || test(&shown::prose(text)),
+        value => test(&value.text(now)),
+    };
+    value.any(now, &mut |text| test(text)) || also_shown && passes_shown()
+}
