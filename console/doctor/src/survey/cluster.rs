@@ -74,7 +74,9 @@ async fn read_records(here: &Contact<'_>, settings: &Settings, discover: Discove
     survey.top = top.unwrap_or_default();
     ((survey.census, survey.values), survey.bad_addresses) =
         tokio::join!(census::take(here, knows_writers), addresses::find_bad(here));
-    survey.services = census::catalog::shared(&here.api).await.map(census::catalog::services);
+    let nodes = census::catalog::shared(&here.api).await;
+    survey.services = nodes.map(census::catalog::services);
+    survey.nodes_by_id = nodes.map(census::catalog::nodes_by_id).unwrap_or_default();
 }
 
 /// Reads the recent changes, which only Quorate servers keep, and converts their times to the doctor's clock.

@@ -162,6 +162,7 @@ mod tests {
             failure: None,
             since: None,
             is_dated_by_sight: false,
+            has_changed: false,
             history: CheckHistory::new(at(0), Health::parse(status)),
         };
         let mut checks = Checks::default();

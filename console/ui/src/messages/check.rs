@@ -31,6 +31,9 @@ pub struct Check {
     /// `since` is only the time at which this console has first seen the check.
     #[serde(default)]
     pub is_dated_by_sight: bool,
+    /// Whether the catalog has changed the check since its registration.
+    #[serde(default)]
+    pub has_changed: bool,
     pub history: CheckHistory,
 }
 
@@ -75,6 +78,7 @@ impl From<HealthCheck> for Check {
             output: check_output::masked(check.output.lines().next().unwrap_or("")),
             since: None,
             is_dated_by_sight: false,
+            has_changed: check.modify_index > check.create_index,
             history: CheckHistory::new(WallTime::default(), health),
         }
     }
@@ -87,6 +91,7 @@ impl Check {
         [&self.node, &self.id, &self.name, &self.service, &self.service_id, &self.status, &self.output]
             == [node, id, name, service, service_id, status, output]
             && self.failure == *failure
+            && self.has_changed == other.has_changed
     }
 
     pub(crate) fn sort_key(&self) -> (Health, &str, &str) {

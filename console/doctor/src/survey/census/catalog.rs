@@ -1,6 +1,6 @@
 //! The nodes of the catalog with their instances and checks, from one request.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::net::IpAddr;
 
 use serde::Deserialize;
@@ -127,6 +127,18 @@ pub(crate) fn services(nodes: &[Node]) -> BTreeMap<String, Instances> {
         }
     }
     services
+}
+
+/// The nodes that have an instance or a check with each ID.
+pub(crate) fn nodes_by_id(nodes: &[Node]) -> BTreeMap<String, BTreeSet<String>> {
+    let mut by_id: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    for node in nodes {
+        let ids = node.instances().map(|instance| &instance.id).chain(node.checks().map(|check| &check.id));
+        for id in ids {
+            by_id.entry(id.clone()).or_default().insert(node.name.clone());
+        }
+    }
+    by_id
 }
 
 pub(super) fn tally(nodes: &[Node]) -> Tally {

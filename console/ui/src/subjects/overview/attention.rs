@@ -74,6 +74,7 @@ pub fn facts<'a>(model: &'a Model, survey: &'a Survey) -> Facts<'a> {
             output: check.cause(),
             since: check.since,
             is_dated_by_sight: check.is_dated_by_sight,
+            has_changed: check.has_changed,
             flaps,
             member: model.cluster.members.find(Pool::Lan, &check.node).map(|member| member.state.status),
         })
