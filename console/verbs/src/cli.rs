@@ -20,8 +20,8 @@ use shared_cluster::inquiry::Question;
 
 use crate::output::{print, remark};
 use crate::{
-    backup, completion, datacenters, discover, doctor, files, help, impact, inquiry, migrate, rehearsal, replay,
-    report, restart, status, tables, top, wait, why,
+    backup, completion, datacenters, discover, doctor, events, files, help, impact, inquiry, migrate, rehearsal,
+    replay, report, restart, status, tables, top, wait, why,
 };
 
 #[derive(Clone, Copy)]
@@ -523,7 +523,7 @@ fn print_list(kind: &'static ObjectKind, verb: ListVerb, options: &Options) -> R
     let target = target(options)?;
     let recordings = replay::directories(options);
     if options.follow && verb.past == Some(PastRows::EventLog) {
-        tables::follow_events(&target, &recordings, filter, options.json)?;
+        events::follow_events(&target, &recordings, filter, options.json)?;
         return Ok(ExitCode::SUCCESS);
     }
     Ok(print_report(tables::report(&target, kind, verb, &recordings, filter, options.json)?))

@@ -6,6 +6,7 @@ mod completion;
 pub mod datacenters;
 pub mod discover;
 pub mod doctor;
+mod events;
 mod files;
 mod help;
 pub mod impact;
