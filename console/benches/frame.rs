@@ -14,7 +14,7 @@ use console_ui::messages::connection::{AgentId, AgentKind, ConnectionState};
 use console_ui::messages::polled::{InstanceEntry, Polled};
 use console_ui::messages::{Msg, StreamFrame};
 use console_ui::model::{Model, Setup};
-use console_ui::update::{refresh_derived, update};
+use console_ui::update::{refresh_derived, runtime, update};
 use console_ui::{keymap, view};
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use ratatui::Terminal;
@@ -93,7 +93,7 @@ fn press(model: &mut Model, terminal: &mut Terminal<TestBackend>, code: KeyCode)
     refresh_derived(model);
     let mut scrolls = 0;
     terminal.draw(|frame| scrolls = view::draw(model, frame)).expect("a drawing");
-    model.limit_scroll(scrolls);
+    runtime::end_frame(model, scrolls);
     begun.elapsed().as_micros()
 }
 

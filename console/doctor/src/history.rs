@@ -7,6 +7,7 @@ use console_recording::recorded_model;
 use console_ui::cluster::event_log::Kind;
 use console_ui::messages::connection::AgentKind;
 use console_ui::model::Model;
+use console_ui::update::past;
 use shared_api::conditions;
 use shared_cluster::health::Health;
 use shared_diagnosis::{LogEntry, interruptions};
@@ -40,14 +41,14 @@ pub(crate) fn add(model: &mut Model, surveyed: &mut Surveyed, recordings: &[Path
                     awaiting_result.insert(check);
                 }
                 let is_change = is_change && !is_first_result;
-                model.cluster.checks.backdate(&origin.node, &state.check_id, *time, health, is_change);
+                past::backdate_check(model, &origin.node, &state.check_id, *time, health, is_change);
             }
             Body::Member(event)
                 if event.state().pool == Pool::Lan && model.cluster.now.micros_since(*time) < RECENT_US =>
             {
                 let state = event.state();
                 let provenance = &event.report().provenance;
-                model.cluster.network.observe(*time, state, provenance, matches!(event, MemberEvent::Refuted(_)));
+                past::add_suspicion(model, *time, event);
                 if matches!(event, MemberEvent::Joined(_) | MemberEvent::Rejoined(_)) {
                     surveyed.survey.joins.extend([(state.name.clone(), *time), (state.address.clone(), *time)]);
                 }
@@ -68,11 +69,9 @@ pub(crate) fn add(model: &mut Model, surveyed: &mut Surveyed, recordings: &[Path
     match recorded_model(model, recordings)
         .filter(|past| model.cluster.now.micros_since(past.cluster.now) < RECORDING_GAP_US)
     {
-        Some(past) => {
-            add_recorded_lines(&past, surveyed);
-            model.cluster.checks.backdate_from(&past.cluster.checks);
-            model.cluster.raft.elections = past.cluster.raft.elections;
-            model.cluster.network = past.cluster.network;
+        Some(recorded) => {
+            add_recorded_lines(&recorded, surveyed);
+            past::add_recorded_symptoms(model, recorded.cluster);
         }
         None if has_buffer => {
             surveyed.omissions.add_unread_events(what, model.cluster.agent_node());

@@ -14,9 +14,9 @@ use console_ui::cluster::event_log::EventLog;
 use console_ui::messages::connection::{AgentId, ConnectionState};
 use console_ui::messages::polled::Polled;
 use console_ui::messages::{Msg, Seek, SeekTo};
-use console_ui::model::history::{History, LoadedSegment, Retention, Step, StepFilter};
+use console_ui::model::history::{LoadedSegment, Retention, Step, StepFilter};
 use console_ui::model::{Model, Setup};
-use console_ui::update::{refresh_derived, update};
+use console_ui::update::{past, refresh_derived, update};
 use flate2::bufread::MultiGzDecoder;
 use shared_time::WallTime;
 
@@ -28,7 +28,7 @@ const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 const LINE_BYTES_MAX: u64 = 64 << 20;
 const SEGMENT_BYTES_MAX: u64 = 512 << 20;
 /// Size of the screen that derived state is computed for.
-const SCREEN: (u16, u16) = (120, 36);
+const SCREEN: Msg = Msg::Resize { width: 120, height: 36 };
 /// Earlier segments are read until this many events precede the wanted segment. [`EARLIER_SEGMENTS_MAX`] limits the
 /// number of those segments.
 const EARLIER_EVENTS: usize = 50;
@@ -212,10 +212,10 @@ impl Recording {
     }
 
     fn read(&self, segment: usize) -> Result<LoadedSegment, ReadError> {
-        let (mut model, omitted) = self.read_model(segment)?;
+        let (model, omitted) = self.read_model(segment)?;
         Ok(LoadedSegment {
-            history: std::mem::take(&mut model.history),
-            peers: std::mem::take(&mut model.cluster.raft.peers),
+            history: model.history,
+            peers: model.cluster.raft.observed.peers,
             has_earlier: self.first_of(segment) > 0,
             next: self.segments.get(segment + 1).map(|(_, header)| header.start),
             note: omitted.describe(),
@@ -250,7 +250,7 @@ impl Recording {
 
     fn empty_model(&self, segment: usize) -> Model {
         let mut model = Model::new(Setup { addresses: self.segments[segment].1.agents.clone(), ..Setup::default() });
-        (model.width, model.height) = SCREEN;
+        update(&mut model, SCREEN);
         model
     }
 
@@ -319,7 +319,7 @@ fn play(model: &mut Model, path: &Path, header: &Header, start: Option<&Start>) 
     if header.keyframe == 0
         && let Some(start) = start
     {
-        start_history(model, header, start);
+        past::start_history(model, header.start, &start.earlier, start.retention);
     }
     while let Some(line) = lines.next()? {
         if serde_json::from_slice::<HeaderLine>(line).is_ok() || serde_json::from_slice::<IndexLine>(line).is_ok() {
@@ -346,22 +346,11 @@ fn play(model: &mut Model, path: &Path, header: &Header, start: Option<&Start>) 
         if number == header.keyframe
             && let Some(start) = start
         {
-            start_history(model, header, start);
+            past::start_history(model, header.start, &start.earlier, start.retention);
         }
     }
     omitted.is_truncated = lines.is_last_incomplete;
     Ok(omitted)
-}
-
-/// Starts the model's history once the keyframe is applied. Its first message only repeats the known state of the
-/// connection, so that even a segment without messages has a moment to show.
-fn start_history(model: &mut Model, header: &Header, start: &Start) {
-    model.cluster.event_log.merge(&start.earlier);
-    model.cluster.now = model.cluster.now.max(header.start);
-    refresh_derived(model);
-    model.history = History::new(start.retention);
-    let state = model.cluster.agent().map(|agent| agent.connection.clone()).unwrap_or_default();
-    update(model, Msg::Connection { agent: model.cluster.active, at: header.start, state });
 }
 
 /// The lines of a segment, compressed or not.

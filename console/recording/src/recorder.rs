@@ -10,10 +10,9 @@ use console_client::session::Client;
 use console_platform::{Termination, clock};
 use console_ui::messages::connection::ConnectionState;
 use console_ui::messages::effect::Discover;
-use console_ui::messages::{CatalogPurpose, Effect, Msg, Screen};
-use console_ui::model::history::{History, Retention};
+use console_ui::messages::{CatalogPurpose, Effect, Msg};
 use console_ui::model::{Model, Setup};
-use console_ui::update::{refresh_derived, update};
+use console_ui::update::{refresh_derived, runtime, update};
 use shared_client::Settings;
 use shared_time::WallTime;
 use tokio::sync::mpsc;
@@ -24,9 +23,8 @@ use crate::{Limits, Writer, public_address};
 /// How often buffered lines are written to the file. A crash of the machine loses no more than this and what the system
 /// buffers.
 const FLUSH_PERIOD: Duration = Duration::from_secs(1);
-/// The screen size that the recorder's model assumes. The model shows the Services screen, so that the instances of as
-/// many services as fit are requested.
-const SCREEN: (u16, u16) = (120, 500);
+/// The screen size that the recorder's model assumes.
+const SCREEN: Msg = Msg::Resize { width: 120, height: 500 };
 
 /// Feeds messages to a writer, and to a model that knows which data are still missing.
 #[derive(Debug)]
@@ -39,10 +37,8 @@ impl Recorder {
     pub fn new(writer: Writer, agents: &[Settings], discover: Discover) -> Self {
         let addresses = agents.iter().map(|agent| agent.address.clone()).collect();
         let mut model = Model::new(Setup { addresses, discover, ..Setup::default() });
-        (model.width, model.height) = SCREEN;
-        model.place.screen = Screen::Services;
-        model.cluster.catalog_watch.purpose = CatalogPurpose::Recording;
-        model.history = History::new(Retention::Steps);
+        update(&mut model, SCREEN);
+        runtime::begin_recording(&mut model);
         Self { model, writer }
     }
 

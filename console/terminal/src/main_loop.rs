@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use color_eyre::eyre::{Result, WrapErr};
+use color_eyre::eyre::{Result, WrapErr, ensure};
 use console_client::base::settings::{Contexts, Periods, QUEUE_CAPACITY};
 use console_client::session::Client;
 use console_client::session::headless::Target;
@@ -238,7 +238,7 @@ async fn run_screen(
         preferences: launch.preferences,
     });
     let resumed = kept.map(|kept| visit::resume(&mut model, kept)).unwrap_or_default();
-    model.demo.faults = demo.as_mut().map(|demo| demo.faults()).unwrap_or_default();
+    update::runtime::set_demo_faults(&mut model, demo.as_mut().map(|demo| demo.faults()).unwrap_or_default());
     let size = guard.screen.size().wrap_err("ask the terminal for its size")?;
     update::update(&mut model, Msg::Tick { now: clock::now() });
     update::update(&mut model, Msg::Resize { width: size.width, height: size.height });
@@ -250,8 +250,7 @@ async fn run_screen(
     }
     let recordings = launch.recording.directories();
     if let RecordingSource::Replay { seek, loaded, .. } = launch.recording {
-        model.seeking = Some(seek);
-        update::sought(&mut model, seek, Ok::<_, console_recording::ReadError>(loaded));
+        update::runtime::open_replay(&mut model, seek, loaded);
     }
     let now = Instant::now();
     let mut console = Console {
@@ -347,8 +346,7 @@ impl Console<'_> {
         let light = is_light.unwrap_or(guessed.light);
         let capabilities = TerminalCapabilities { ascii: guessed.ascii || is_star_wide, light, ..guessed };
         if capabilities != guessed {
-            self.model.setup.capabilities = capabilities;
-            self.model.shown_mut().setup.capabilities = capabilities;
+            update::runtime::set_capabilities(&mut self.model, capabilities);
             self.resize()?;
         }
         Ok(())
@@ -369,7 +367,7 @@ impl Console<'_> {
     }
 
     fn draw(&mut self) -> Result<()> {
-        self.model.dirty = false;
+        update::runtime::begin_frame(&mut self.model);
         self.has_drawn_data |= self.model.cluster.has_data();
         let mut effects = update::refresh_derived(&mut self.model);
         effects.extend(update::permissions::request(&mut self.model));
@@ -383,7 +381,7 @@ impl Console<'_> {
         let model = &self.model;
         let mut hidden_lines = 0;
         self.guard.draw(|frame| hidden_lines = view::draw(model, frame)).wrap_err("draw the screen")?;
-        self.model.limit_scroll(hidden_lines);
+        update::runtime::end_frame(&mut self.model, hidden_lines);
         self.drawn_at = Instant::now();
         if cfg!(debug_assertions) && std::env::var_os("QUORATE_CONSOLE_PANIC").is_some() {
             panic!("asked for by QUORATE_CONSOLE_PANIC");
@@ -476,33 +474,57 @@ impl Console<'_> {
     }
 
     fn perform(&mut self, effects: Vec<Effect>) -> Result<()> {
-        for effect in effects {
-            match self.client.perform(effect) {
-                Some(Effect::Quit) => self.is_closed = true,
-                Some(Effect::OpenContext(name)) => self.switch_to(Next::Context(name)),
-                Some(Effect::OpenDatacenter(name)) if self.model.cluster.datacenter.as_ref() == Some(&name) => {}
-                Some(Effect::OpenDatacenter(name)) => self.switch_to(Next::Datacenter(name)),
-                Some(Effect::Suspend) => self.suspend()?,
-                Some(Effect::Redraw) => self.guard.clear().wrap_err("clear the screen")?,
-                Some(Effect::LogIn { like, address }) => self.log_in(like, &address)?,
-                Some(Effect::AskToken) => self.ask_token()?,
-                Some(Effect::Demo { node, action }) => self.apply_to_demo(node, action)?,
-                Some(Effect::Copy(text)) => terminal::copy(&text).wrap_err("copy a text to the clipboard")?,
-                Some(Effect::Edit { name, text }) => self.edit(&name, &text)?,
-                Some(Effect::RunCommand(invocation)) => self.run_command(&invocation)?,
-                Some(Effect::Seek(seek)) => self.seek(seek),
-                Some(Effect::Examine { agent, discover }) => self.examine(agent, discover),
-                Some(Effect::PlanMigration { discover }) => {
-                    let target = Target { agents: self.client.agents_starting_with(AgentId(0)), discover };
-                    self.migrator = Some(Migrator::start(target, self.migration.clone()));
-                }
-                Some(Effect::ConfirmMigration) => self.migrator.iter().for_each(Migrator::confirm),
-                Some(Effect::InterruptMigration) => self.migrator.iter().for_each(Migrator::interrupt),
-                Some(Effect::Lookup { lookup: Lookup::CheckHistory { node, checks }, .. }) => {
-                    self.read_check_history(node, checks);
-                }
-                _ => {}
+        effects.into_iter().try_for_each(|effect| self.perform_one(effect))
+    }
+
+    fn perform_one(&mut self, effect: Effect) -> Result<()> {
+        match effect {
+            Effect::Quit => self.is_closed = true,
+            Effect::OpenContext(name) => self.switch_to(Next::Context(name)),
+            Effect::OpenDatacenter(name) if self.model.cluster.datacenter.as_ref() == Some(&name) => {}
+            Effect::OpenDatacenter(name) => self.switch_to(Next::Datacenter(name)),
+            Effect::Suspend => self.suspend()?,
+            Effect::Redraw => self.guard.clear().wrap_err("clear the screen")?,
+            Effect::LogIn { like, address } => self.log_in(like, &address)?,
+            Effect::AskToken => self.ask_token()?,
+            Effect::Demo { node, action } => self.apply_to_demo(node, action)?,
+            Effect::Copy(text) => terminal::copy(&text).wrap_err("copy a text to the clipboard")?,
+            Effect::Edit { name, text } => self.edit(&name, &text)?,
+            Effect::RunCommand(invocation) => self.run_command(&invocation)?,
+            Effect::Seek(seek) => self.seek(seek),
+            Effect::Examine { agent, discover } => self.examine(agent, discover),
+            Effect::PlanMigration { discover } => {
+                let target = Target { agents: self.client.agents_starting_with(AgentId(0)), discover };
+                self.migrator = Some(Migrator::start(target, self.migration.clone()));
             }
+            Effect::ConfirmMigration => self.migrator.iter().for_each(Migrator::confirm),
+            Effect::InterruptMigration => self.migrator.iter().for_each(Migrator::interrupt),
+            Effect::Lookup { lookup: Lookup::CheckHistory { node, checks }, .. } => {
+                self.read_check_history(node, checks);
+            }
+            Effect::PollNow(_)
+            | Effect::Attach(_)
+            | Effect::Compare(_)
+            | Effect::Discover { .. }
+            | Effect::ProbeRaftPorts(_)
+            | Effect::AskPublicStatus { .. }
+            | Effect::Connect { .. }
+            | Effect::Disconnect(_)
+            | Effect::LogLevel(_)
+            | Effect::Send { .. }
+            | Effect::Authorize { .. }
+            | Effect::WatchProcesses(_)
+            | Effect::Run { .. }
+            | Effect::Apply { .. }
+            | Effect::StopPlan
+            | Effect::Lookup { .. }
+            | Effect::Query { .. }
+            | Effect::Forecast { .. }
+            | Effect::Probe(_)
+            | Effect::Reach(_)
+            | Effect::SaveConsent { .. }
+            | Effect::Watch(_)
+            | Effect::Save { .. } => ensure!(self.client.perform(effect).is_none(), "the client left an effect undone"),
         }
         Ok(())
     }

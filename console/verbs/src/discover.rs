@@ -8,7 +8,7 @@ use console_client::session::headless::{Observer, Target};
 use console_platform::executor::Executor;
 use console_ui::cluster::agent::Agent;
 use console_ui::messages::effect::Discover;
-use console_ui::model::discovery::unconnected;
+use console_ui::model::discovery::others;
 use serde_json::json;
 
 use crate::status::Report;
@@ -22,22 +22,14 @@ pub fn report(target: &Target, is_json: bool) -> Result<Report> {
     }
     let agents = &target.agents;
     let with_token = target.discover == Discover::WithToken;
-    let mut model = Observer::quorum(&Target { agents: agents.clone(), discover: Discover::Off })?.model;
-    // Servers that were given are listed like the others.
-    let active = usize::from(model.cluster.active.0);
-    model
-        .cluster
-        .agents
-        .iter_mut()
-        .enumerate()
-        .filter(|(at, _)| *at != active)
-        .for_each(|(_, agent)| agent.identity = None);
+    let model = Observer::quorum(&Target { agents: agents.clone(), discover: Discover::Off })?.model;
     let address = model.cluster.agent().map(|agent| agent.address.clone());
     let Some(agent) = agents.iter().find(|agent| Some(&agent.address) == address.as_ref()) else {
         bail!("no agent is configured");
     };
     let executor = Executor::new()?;
-    let servers = executor.block_on(discovery::find(agent, unconnected(&model), with_token));
+    // Servers that were given are listed like the others.
+    let servers = executor.block_on(discovery::find(agent, others(&model), with_token));
     let code = if servers.iter().all(|server| server.error.is_none()) { 0 } else { 2 };
     if is_json {
         let rows = servers.iter().map(|server| {

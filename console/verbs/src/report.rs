@@ -11,8 +11,8 @@ use console_config::options::Options;
 use console_doctor::{Examination, examine};
 use console_recording::{Recording, Redactor};
 use console_ui::cluster::event_log::{Entry, Kind};
-use console_ui::cluster::metrics::INTERVAL_S;
 use console_ui::model::Model;
+use console_ui::update::past;
 use maud::{DOCTYPE, Html, html};
 use shared_api::conditions::Severity;
 use shared_cluster::election::Election;
@@ -51,16 +51,9 @@ pub fn write(target: &Target, recordings: &[PathBuf], options: &Options) -> Resu
             "The past is what the agents remember; HashiCorp's remember none. `console record` keeps it.".to_owned()
         }
     };
-    if let Some(mut past) = recorded {
-        if model.cluster.now.micros_since(past.cluster.now) > u64::from(INTERVAL_S) * 2_000_000 {
-            past.cluster.raft.timeline.record_unknown(past.cluster.now);
-        }
-        model.cluster.event_log.merge(&past.cluster.event_log);
-        model.cluster.raft.timeline = past.cluster.raft.timeline;
-        model.cluster.raft.elections = past.cluster.raft.elections;
-    } else if model.cluster.raft.elections.newest().next().is_some() {
-        model.cluster.raft.timeline =
-            Timeline::of_elections(&model.cluster.raft.elections, &model.cluster.servers, model.cluster.now);
+    match recorded {
+        Some(recorded) => past::add_recorded_timeline(&mut model, recorded.cluster),
+        None => past::infer_timeline(&mut model),
     }
     let page = page(&model, &findings, start, &source, &Redactor::new(&target.agents)).into_string();
     let time = model.cluster.now.to_string().split('.').next().unwrap_or_default().replace(':', "-");

@@ -39,7 +39,7 @@ pub fn run(target: &Target, options: &Options) -> Result<ExitCode> {
     if let Some(warning) = rollout.trust_warning() {
         run.step(clock::now(), Mark::Warning, warning);
     }
-    observer.model.activity.task = Some(TaskRun { rollout: Some(rollout), ..run });
+    task::begin(&mut observer.model, TaskRun { rollout: Some(rollout), ..run });
     let mut printed = 0;
     let mut answer = None;
     while let Some(run) = &observer.model.activity.task {

@@ -188,7 +188,7 @@ impl Checks {
     }
 
     /// Adds an event of a check from before this console connected. Events must be added oldest first.
-    pub fn backdate(&mut self, node: &str, id: &str, at: WallTime, health: Health, is_change: bool) {
+    pub(crate) fn backdate(&mut self, node: &str, id: &str, at: WallTime, health: Health, is_change: bool) {
         let Some(row) = self.position(node, id) else { return };
         let check = Arc::make_mut(&mut Arc::make_mut(&mut self.rows)[row]);
         if is_change {
@@ -203,7 +203,7 @@ impl Checks {
 
     /// Copies the time of the last change and the status history from a recording, for each check that has the same
     /// health there.
-    pub fn backdate_from(&mut self, recorded: &Self) {
+    pub(crate) fn backdate_from(&mut self, recorded: &Self) {
         for check in Arc::make_mut(&mut self.rows) {
             if let Some(past) = recorded.find(&check.node, &check.id).filter(|past| past.health == check.health) {
                 let check = Arc::make_mut(check);

@@ -25,6 +25,12 @@ pub fn unconnected(model: &Model) -> Vec<ListedServer> {
     listed(model, |agent| !matches!(agent.connection, ConnectionState::Unobserved { .. }))
 }
 
+/// All servers but that of the agent in use, whether they are connected or not.
+pub fn others(model: &Model) -> Vec<ListedServer> {
+    let is_in_use = |agent: &Agent| model.cluster.agent().is_some_and(|in_use| std::ptr::eq(in_use, agent));
+    listed(model, |agent| is_in_use(agent) && !matches!(agent.connection, ConnectionState::Unobserved { .. }))
+}
+
 /// The servers whose own agent is not connected, including those that are read only through another agent.
 pub fn without_own_connection(model: &Model) -> Vec<ListedServer> {
     listed(model, |agent| !agent.is_relayed() && !matches!(agent.connection, ConnectionState::Unobserved { .. }))

@@ -155,17 +155,8 @@ impl Model {
         self.past.as_deref().unwrap_or(self)
     }
 
-    pub fn shown_mut(&mut self) -> &mut Self {
+    pub(crate) fn shown_mut(&mut self) -> &mut Self {
         if self.past.is_some() { self.past.as_deref_mut().expect("checked before") } else { self }
-    }
-
-    /// Limits the scroll offset of the overlay to `most`, which is known only after drawing.
-    pub fn limit_scroll(&mut self, most: usize) {
-        let top = match &mut self.past {
-            Some(past) => &mut past.place.overlay_top,
-            None => &mut self.place.overlay_top,
-        };
-        *top = most.min(*top);
     }
 
     /// The second that the clock shows.

@@ -1,25 +1,28 @@
 //! Update: applies messages to the model and returns the effects that the runtime must perform.
 //!
-//! `action` handles keys, and `observe` what the agents report; `derived` rebuilds derived state before a frame is drawn.
+//! `action` handles keys, and `observe` what the agents report; `derived` rebuilds derived state before each frame.
+//! Other packages change the model only through this module.
 
 mod action;
 pub mod alerts;
 mod clipboard;
-pub(crate) mod compare;
+mod compare;
 mod derived;
-pub(crate) mod dialog;
-pub(crate) mod discovery;
+mod dialog;
+mod discovery;
 mod editor;
 mod forecast;
 mod history;
-pub mod key_history;
-pub(crate) mod key_plan;
+mod key_history;
+mod key_plan;
 mod lookup;
 mod operation;
-pub(crate) mod palette;
+mod palette;
+pub mod past;
 mod paste;
 pub mod permissions;
-pub(crate) mod reach;
+mod reach;
+pub mod runtime;
 mod sequence;
 mod success;
 pub mod task;

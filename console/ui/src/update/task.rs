@@ -12,7 +12,7 @@ use crate::messages::Effect;
 use crate::messages::connection::{AgentId, Route};
 use crate::messages::job::{Job, MigrationEvent, Outcome};
 use crate::model::rollout::{Move, QuorumCheck, RestartOptions, Rollout};
-use crate::model::task::TaskState;
+use crate::model::task::{TaskRun, TaskState};
 use crate::model::{Model, process};
 use crate::subjects::actions;
 use crate::subjects::datacenter::rotate_key;
@@ -23,6 +23,11 @@ pub(super) fn restart(model: &mut Model, rollout: Rollout) -> Vec<Effect> {
         run.rollout = Some(rollout);
     }
     Vec::new()
+}
+
+/// Starts a task without a dialog, for a verb.
+pub fn begin(model: &mut Model, run: TaskRun) {
+    model.activity.task = Some(run);
 }
 
 pub(super) fn migrate(model: &mut Model) -> Vec<Effect> {

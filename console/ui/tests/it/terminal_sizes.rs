@@ -3,6 +3,7 @@
 use console_fixture as fixture;
 use console_fixture::Scenario;
 use console_ui::messages::Msg;
+use console_ui::update::runtime;
 use console_ui::view;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
@@ -79,7 +80,7 @@ fn draw(scenario: &mut Scenario, width: u16, height: u16) {
     let mut terminal = Terminal::new(TestBackend::new(width, height)).expect("a terminal");
     let mut hidden_lines = 0;
     terminal.draw(|frame| hidden_lines = view::draw(&scenario.model, frame)).expect("a drawing");
-    scenario.model.limit_scroll(hidden_lines);
+    runtime::end_frame(&mut scenario.model, hidden_lines);
 }
 
 fn states() -> Vec<(String, Scenario)> {

@@ -5,6 +5,7 @@ mod dependencies;
 mod documents;
 mod file_creation;
 mod layers;
+mod model_changes;
 mod planted_bugs;
 mod project;
 mod tidy;

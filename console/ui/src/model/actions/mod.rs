@@ -2,7 +2,7 @@
 //! that it is done. The dialog holds one action, and adds the focus, the datacenter and the guards against accidental
 //! input.
 //!
-//! A new action needs a [`DialogAction`], a [`Definition`], and a line in each of the two tables of `subjects::actions`.
+//! A new action needs a [`DialogAction`], a [`Definition`], and a line in both tables of `subjects::actions`.
 
 mod confirmation;
 pub(crate) mod dialog_view;
