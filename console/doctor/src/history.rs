@@ -93,7 +93,7 @@ fn add_recorded_lines(past: &Model, surveyed: &mut Surveyed) {
         let lines = own.map(|entry| {
             // Entries that are not from the agent's log get the lowest level, so that they count only as symptoms.
             let level = if matches!(entry.kind, Kind::Log | Kind::Agent) { entry.level } else { Level::Debug };
-            LogEntry { at: entry.at, level, text: entry.text.to_string(), times: entry.times.into() }
+            LogEntry { at: entry.at, level, text: entry.text.to_string(), times: entry.times }
         });
         let mut lines: Vec<LogEntry> = lines.collect();
         lines.reverse();

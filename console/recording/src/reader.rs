@@ -263,7 +263,7 @@ impl Recording {
         let eventful = (0..first).rev().take_while(is_same_cluster).filter(|at| steps(*at) != Some(0));
         let mut events = EventLog::default();
         for at in eventful.take(EARLIER_SEGMENTS_MAX) {
-            if known + events.len() >= EARLIER_EVENTS {
+            if known + events.store().len() >= EARLIER_EVENTS {
                 break;
             }
             let mut model = self.empty_model(at);

@@ -62,7 +62,7 @@ fn events_begin_with_the_last_hour_and_denied_names_the_token_and_the_key() {
     }
     agent.put("catalog/deregister", r#"{"Node": "far"}"#);
     let (_, text) = agent.run(&["events"]);
-    let rows = ["service registered: shop, by ", "shop: passing to critical: 503", "node deregistered: far"];
+    let rows = ["service registered: shop, by ", "shop (up): passing to critical: 503", "node deregistered: far"];
     let positions = rows.map(|row| text.find(row).unwrap_or_else(|| panic!("{row}: {text}")));
     assert!(positions.is_sorted(), "{text}");
 
@@ -77,6 +77,35 @@ fn events_begin_with_the_last_hour_and_denied_names_the_token_and_the_key() {
     console.wait_for_text("list the requests that ACLs have refused");
     console.press("\r");
     console.wait_for_text(r#"key:read "app/db""#);
+}
+
+#[test]
+fn each_change_of_status_and_each_write_has_a_row_in_events_and_the_report() {
+    let agent = DevAgent::start("");
+    let statuses = ["passing", "critical", "passing", "critical"];
+    for (status, id) in statuses.into_iter().flat_map(|status| [(status, "web-1"), (status, "web-2")]) {
+        let check = format!(r#"{{"CheckID": "service:{id}", "ServiceID": "{id}", "Status": "{status}"}}"#);
+        let service = format!(r#"{{"ID": "{id}", "Service": "web"}}"#);
+        agent.put(
+            "catalog/register",
+            &format!(r#"{{"Node": "far", "Address": "192.0.2.1", "Service": {service}, "Check": {check}}}"#),
+        );
+    }
+    for value in ["good", "broken", "good"] {
+        agent.put("kv/app/db", value);
+    }
+    for verb in [&["events"][..], &["report", "-"]] {
+        let (_, text) = agent.run(verb);
+        for id in ["web-1", "web-2"] {
+            let subject = format!("web ({id}): ");
+            let changes: Vec<_> = text.split(&subject).skip(1).filter_map(|rest| rest.get(..19)).collect();
+            assert_eq!(changes, ["passing to critical", "critical to passing", "passing to critical"], "{text}");
+        }
+    }
+    for verb in ["events", "changes"] {
+        let (_, text) = agent.run(&[verb]);
+        assert_eq!(text.lines().filter(|row| row.contains("app/db")).count(), 3, "{text}");
+    }
 }
 
 #[test]

@@ -14,13 +14,14 @@ use console_ui::messages::{KindId, Screen, Source};
 use console_ui::model::{Model, export};
 use console_ui::subjects::events::kind::{EVENT_ROWS, EVENTS};
 use console_ui::table::filter::Filter;
+use console_ui::update::{past, runtime};
 use shared_text::format;
 
 use crate::output::{remark, try_print};
 use crate::tables::{arrange, format, set_filter};
 
 /// Prints the past events, then new ones as they arrive, each on a line. Ends when nobody reads them.
-pub fn follow_events(target: &Target, recordings: &[PathBuf], filter: Filter, is_json: bool) -> Result<()> {
+pub(crate) fn follow_events(target: &Target, recordings: &[PathBuf], filter: Filter, is_json: bool) -> Result<()> {
     let mut observer = observe_events(target, recordings)?;
     set_filter(&mut observer.model, &EVENTS, filter)?;
     while write_new_events(&mut observer.model, is_json).is_ok() {
@@ -43,7 +44,7 @@ pub(crate) fn observe_events(target: &Target, recordings: &[PathBuf]) -> Result<
     });
     let model = &mut observer.model;
     let recorded = recorded_model(model, recordings);
-    recorded.iter().for_each(|recorded| model.cluster.event_log.merge(&recorded.cluster.event_log));
+    recorded.iter().for_each(|recorded| past::add_recorded_events(model, &recorded.cluster));
     // Do not remark on missing past events if the agent refuses the token, since its kind is then unknown too.
     if model.cluster.past_events != PastEvents::Logged && !model.cluster.is_refused() {
         let lack = if is_ours(model) { "reports no past events but elections" } else { "keeps no past events" };
@@ -58,19 +59,12 @@ pub(crate) fn observe_events(target: &Target, recordings: &[PathBuf]) -> Result<
     Ok(observer)
 }
 
-/// Writes the events that were added since the last call.
+/// Writes the events that have arrived since the last call, also those of an earlier time.
 fn write_new_events(model: &mut Model, is_json: bool) -> io::Result<()> {
     arrange(model, &EVENTS);
-    let log = &model.cluster.event_log;
-    let count = if log.frozen_at.is_some() { log.newer() } else { log.shown() };
-    if count == 0 {
-        return Ok(());
-    }
-    let first = log.shown() - count;
-    for at in first..model.cluster.event_log.shown() {
+    for at in 0..model.cluster.event_log.view.shown() {
         try_print(&format!("{}\n", export::line(model, &EVENT_ROWS, at, format(is_json))))?;
     }
-    // Freeze the log, so that a repetition of a printed event becomes a new entry instead of raising a count.
-    model.cluster.event_log.freeze();
+    runtime::dismiss_events(model);
     Ok(())
 }

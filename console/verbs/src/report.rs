@@ -10,7 +10,7 @@ use console_client::session::headless::Target;
 use console_config::options::Options;
 use console_doctor::{Examination, examine};
 use console_recording::{Recording, Redactor};
-use console_ui::cluster::event_log::{Entry, Kind};
+use console_ui::cluster::event_log::{self, Entry, Kind, Topic};
 use console_ui::model::Model;
 use console_ui::update::past;
 use maud::{DOCTYPE, Html, html};
@@ -70,13 +70,8 @@ fn page(model: &Model, findings: &[Finding], start: WallTime, source: &str, reda
     let title = format!("Cluster report: {}", model.cluster.datacenter.as_deref().unwrap_or("?"));
     let elections: Vec<&Election> =
         model.cluster.raft.elections.newest().filter(|election| election.until >= start).collect();
-    // Leave out locks and changes, because they name keys, which must stay out of a ticket.
-    let is_shown = |entry: &&Entry| {
-        entry.at >= start
-            && entry.level >= Level::Info
-            && !matches!(entry.kind, Kind::Console | Kind::Lock | Kind::Session | Kind::Change(_))
-    };
-    let events: Vec<&Entry> = model.cluster.event_log.newest().filter(is_shown).collect();
+    let entries = model.cluster.event_log.store().during(start..=WallTime::from_micros(i64::MAX));
+    let events = event_log::folded(entries.filter(|entry| is_reported(entry)));
     let text = |text: &str| clean(&redactor.clean(text)).into_owned();
     html! {
         (DOCTYPE)
@@ -104,12 +99,20 @@ fn page(model: &Model, findings: &[Finding], start: WallTime, source: &str, reda
                     td { (wording::vote_word(row.vote)) } td { (wording::number(row.behind)) }
                 })))
                 h2 { "Events" @if events.len() > EVENTS_MAX { ": the newest " (EVENTS_MAX) " of " (events.len()) } }
-                (table(&["At", "From", "Kind", "Event"], events.into_iter().take(EVENTS_MAX).map(|entry| html! {
-                    td .tight { (time(entry.at)) } td .tight { (clean(&entry.node)) } td { (entry.kind.word()) } td { (text(&entry.text)) }
+                (table(&["At", "From", "Kind", "Event"], events.iter().rev().take(EVENTS_MAX).map(|entry| html! {
+                    td .tight { (time(entry.at)) } td .tight { (clean(&entry.node)) } td { (entry.kind.word()) }
+                    td { (text(&entry.text)) @if entry.times > 1 { " (" (entry.times) "x)" } }
                 })))
             }
         }
     }
+}
+
+/// Locks and changes are left out, because they name keys, which must stay out of a ticket. Of the console's own
+/// messages only the gaps concern the reader.
+fn is_reported(entry: &Entry) -> bool {
+    let is_left_out = matches!(entry.kind, Kind::Console | Kind::Lock | Kind::Session | Kind::Change(_));
+    entry.level >= Level::Info && (!is_left_out || entry.subject.topic == Topic::Gap)
 }
 
 /// The start of the timeline's axis: `start`, or later if nothing was observed that early. The axis keeps at least the

@@ -10,6 +10,7 @@ mod conditions;
 pub(crate) mod connector;
 mod detect;
 mod event_stream;
+mod health_changes;
 mod key_values;
 pub mod metrics;
 pub mod monitor;

@@ -1,4 +1,4 @@
-//! Reads the events that a Quorate agent has buffered from before this console connected.
+//! Reads the events that a Quorate agent has buffered from before this connection.
 
 use console_ui::messages::connection::ConnectionError;
 use console_ui::messages::polled::Polled;

@@ -5,6 +5,7 @@
 //! (they show whether the agent is alive), and two shared by all other polls.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::time::Duration;
 
 use console_ui::messages::connection::{AgentKind, ConnectionError, RetryJoin};
@@ -23,6 +24,7 @@ use tokio::sync::Notify;
 
 use super::agent_session::{AgentSession, Rows};
 use super::blocking_query::BlockingQuery;
+use super::health_changes::HealthCursor;
 use super::poll_timer::PollTimer;
 use super::{changes, key_values, metrics, monitor, resources, selection, services};
 use crate::base::agent_self::{parse_identity, parse_raft_stats};
@@ -388,40 +390,40 @@ pub(crate) async fn registrations(session: &AgentSession) -> ConnectionError {
     .await
 }
 
-/// Watches all health checks. Polled on both kinds of agent.
+/// Watches all health checks. Polled on both kinds of agent. A recorder does without the servers' changes of health,
+/// whose amount it cannot limit.
 async fn checks(session: &AgentSession, kind: AgentKind) -> ConnectionError {
-    let is_recorded = session.catalog_wanted().await == CatalogPurpose::Recording;
-    let mut query = BlockingQuery::new(session, Source::Checks);
-    let mut lacks_past = true;
-    loop {
-        let request = session.get("/v1/health/state/any");
-        let outcome = if is_recorded {
-            query.poll(session, request, Polled::Checks).await
-        } else {
-            query.poll::<Vec<CheckRow>>(session, request, Polled::check_rows).await
-        };
-        if let Err(reason) = outcome {
-            return reason;
-        }
-        if lacks_past && !query.has_no_index() {
-            lacks_past = false;
-            if kind == AgentKind::Quorate
-                && let Err(reason) = check_ages(session).await
-            {
-                return reason;
-            }
-            if !is_recorded && let Err(reason) = past_health(session).await {
-                return reason;
-            }
-        }
-    }
+    let Err(reason) = follow_checks(session, kind).await;
+    reason
 }
 
-/// Reads the changes of health in the last hour. Any agent is asked, because one of Quorate cannot be told from Consul
-/// by a token without `agent:read`.
-async fn past_health(session: &AgentSession) -> Result<(), ConnectionError> {
-    let history = session.fetch(session.get("/v1/changes/health").query("stale", "")).await;
-    session.report_polled(Polled::PastHealth(history.ok())).await
+async fn follow_checks(session: &AgentSession, kind: AgentKind) -> Result<Infallible, ConnectionError> {
+    let is_recorded = session.catalog_wanted().await == CatalogPurpose::Recording;
+    let mut query = BlockingQuery::new(session, Source::Checks);
+    let mut changes = HealthCursor::default();
+    // The changes come first, so that the model knows whether they explain what is new in the first checks.
+    if !is_recorded {
+        changes.report(session).await?;
+    }
+    let mut is_first = true;
+    loop {
+        let request = session.get("/v1/health/state/any");
+        if is_recorded {
+            query.poll(session, request, Polled::Checks).await?;
+        } else {
+            query.poll::<Vec<CheckRow>>(session, request, Polled::check_rows).await?;
+        }
+        if query.has_no_index() {
+            continue;
+        }
+        if is_first && kind == AgentKind::Quorate {
+            check_ages(session).await?;
+        }
+        if !is_recorded && (is_first || !changes.is_missing) {
+            changes.report(session).await?;
+        }
+        is_first = false;
+    }
 }
 
 /// Reads how long each check has had its status. A failure is ignored, because HashiCorp's servers do not report these

@@ -93,7 +93,7 @@ impl Observer {
         let mut model = Model::new(setup);
         (model.width, model.height) = SCREEN;
         model.place.screen = screen;
-        model.cluster.event_log.is_unfolded = true;
+        model.cluster.event_log.view.has_routine = true;
         model.cluster.catalog_watch.purpose = purpose;
         Ok(Self { executor, client, messages, model, seen: BTreeSet::new() })
     }

@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use shared_api::changes::{Change, ChangeKey, ChangeLog, WINDOW_US};
 use shared_time::WallTime;
 
+use super::gaps::Coverage;
 use crate::messages::changes::{Origin, Report};
 use crate::table::table_state::TableState;
 
@@ -16,9 +17,19 @@ pub struct Changes {
     pub(crate) table: TableState<ChangeKey>,
     /// The last report, without its changes.
     pub(crate) coverage: Option<Report>,
+    /// The last response of the servers' list.
+    last_read: Option<Coverage>,
 }
 
 impl Changes {
+    /// Notes a response, and returns the start of the time before it of which the servers have lost the changes.
+    pub(crate) fn find_gap(&mut self, report: &Report, now: WallTime) -> Option<WallTime> {
+        let is_of_servers = matches!(report.origin, Origin::Servers { .. });
+        let read = is_of_servers.then_some(Coverage { since: report.recent.since, read_at: now });
+        let earlier = std::mem::replace(&mut self.last_read, read)?;
+        read?.gap_after(earlier)
+    }
+
     /// Returns the changes that the report has added or repeated.
     pub(crate) fn apply(&mut self, mut report: Report, now: WallTime) -> impl Iterator<Item = &Change> {
         let reported: HashSet<ChangeKey> = report.recent.changes.iter().map(Change::key).collect();

@@ -131,6 +131,8 @@ impl Checks {
 
     /// Replaces all checks. Returns the changed ones with their previous status.
     pub fn replace(&mut self, mut rows: Vec<Arc<Check>>, at: WallTime) -> Vec<(Check, String)> {
+        // The time of a change during a gap is unknown.
+        let found_at = self.gaps.open_since().is_none().then_some(at);
         self.gaps.end(at);
         let mut changed = Vec::new();
         for row in &mut rows {
@@ -142,8 +144,8 @@ impl Checks {
             let row = Arc::make_mut(row);
             let Some(old) = old else {
                 // A check that appeared while connected has its status since now.
-                row.since = self.known.then_some(at);
-                row.is_dated_by_sight = self.known;
+                row.since = found_at.filter(|_| self.known);
+                row.is_dated_by_sight = row.since.is_some();
                 row.history = CheckHistory::new(at, row.health);
                 continue;
             };
@@ -151,8 +153,13 @@ impl Checks {
             row.since = old.since;
             row.is_dated_by_sight = old.is_dated_by_sight && old.status == row.status;
             if old.status != row.status {
-                row.since = Some(at);
-                row.history.record(at, row.health);
+                let is_recorded = old.health != row.health && row.history.latest().to == row.health;
+                if is_recorded {
+                    row.since = Some(row.history.latest().at);
+                } else {
+                    row.since = found_at;
+                    row.history.record(at, row.health);
+                }
                 changed.push((row.clone(), old.status.clone()));
             }
         }
@@ -162,6 +169,20 @@ impl Checks {
         self.known = true;
         self.find_worst();
         changed
+    }
+
+    /// Adds a change that the servers report to the history of a check, unless a poll has found it already.
+    pub(crate) fn record(&mut self, node: &str, id: &str, at: WallTime, health: Health) {
+        let Some(row) = self.position(node, id).filter(|row| self.rows[*row].history.latest().to != health) else {
+            return;
+        };
+        let check = Arc::make_mut(&mut Arc::make_mut(&mut self.rows)[row]);
+        check.history.record(at.max(check.history.latest().at), health);
+        if check.health == health {
+            check.since = Some(at);
+            check.is_dated_by_sight = false;
+        }
+        self.table.invalidate();
     }
 
     /// Sets since when each check has had its status, from the ages that a server reports. The server also saw the
@@ -207,7 +228,7 @@ impl Checks {
         for check in Arc::make_mut(&mut self.rows) {
             if let Some(past) = recorded.find(&check.node, &check.id).filter(|past| past.health == check.health) {
                 let check = Arc::make_mut(check);
-                (check.since, check.history) = (past.since.or(Some(past.history.start())), past.history.clone());
+                (check.since, check.history) = (past.since.or(Some(past.history.latest().at)), past.history.clone());
             }
         }
     }

@@ -3,12 +3,13 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use shared_cluster::health::is_maintenance;
+use shared_cluster::health::{Health, is_maintenance};
 use shared_time::WallTime;
 
 use super::checks::Checks;
 use super::services::Service;
 use crate::messages::check::{Check, head};
+use crate::messages::check_history::{CELLS, cells};
 use crate::messages::instance::{Instance, InstanceCheck, InstanceKey};
 use crate::table::filter::Filter;
 use crate::table::search_texts::SearchTexts;
@@ -129,7 +130,22 @@ impl Instance {
 
     /// If [`Self::since`] is unknown, the earliest time at which the instance is known to have had its present status.
     pub fn known_since(&self, checks: &Checks) -> Option<WallTime> {
-        Some(self.dated_check(checks)?.history.start())
+        Some(self.dated_check(checks)?.history.latest().at)
+    }
+
+    /// The recent health of the instance. The checks of its node count only from the time at which one of its own is
+    /// known, because it may not have existed before.
+    pub fn history(&self, checks: &Checks, now: WallTime) -> [Option<Health>; CELLS] {
+        let known = self.checks.iter().filter_map(|check| checks.find(&self.node, &check.id));
+        // The check of a maintenance exists only while that lasts, so its short history leaves nothing unknown.
+        let (maintenance, lasting): (Vec<&Check>, Vec<&Check>) = known.partition(|check| is_maintenance(&check.id));
+        let own = lasting.iter().filter(|check| !check.service_id.is_empty());
+        let from = own.map(|check| check.history.start()).min().unwrap_or_default();
+        let [maintenance, lasting] = [maintenance, lasting].map(|of| {
+            let histories: Vec<_> = of.iter().map(|check| &check.history).collect();
+            cells(&histories, from, &checks.gaps, now)
+        });
+        std::array::from_fn(|cell| maintenance[cell].or(lasting[cell]))
     }
 
     fn dated_check<'a>(&self, checks: &'a Checks) -> Option<&'a Check> {

@@ -4,7 +4,6 @@
 
 pub mod agent;
 pub mod attention;
-pub(crate) mod change_entry;
 pub mod changes;
 pub mod checks;
 pub mod compare;
@@ -12,6 +11,7 @@ pub mod discovery;
 pub mod doctor;
 pub mod elections;
 pub mod event_log;
+pub mod gaps;
 pub mod inquiry;
 pub mod instances;
 pub mod keys;
@@ -44,6 +44,7 @@ use self::compare::Compare;
 use self::discovery::Discovery;
 use self::doctor::Doctor;
 use self::event_log::EventLog;
+use self::gaps::Gaps;
 use self::instances::Instances;
 use self::members::Members;
 use self::metrics::Metrics;
@@ -84,14 +85,15 @@ pub struct Cluster {
     /// Last value sent with [`crate::messages::Effect::Watch`].
     pub catalog_watch: CatalogWatch,
     pub event_log: EventLog,
+    pub gaps: Gaps,
     pub past_events: PastEvents,
     /// Whether the event log has what is known about the health from before the console connected.
     pub has_past_health: bool,
     /// Endpoints whose last request failed.
     pub poll_errors: BTreeMap<Source, PollError>,
-    /// Highest event sequence number that was logged, by origin node and boot ID. Prevents duplicate entries when
-    /// several agents relay one event.
-    pub last_seqs: HashMap<(String, String), u64>,
+    /// Highest sequence number that was applied, by origin node, boot ID and kind. Several agents may relay one event, and
+    /// the kinds arrive by different ways.
+    pub last_seqs: HashMap<(String, String, &'static str), u64>,
     /// Whether a snapshot of the event stream is arriving. Its events describe state, and are not logged as new.
     pub is_loading_snapshot: bool,
     /// Snapshot events that are applied at the end of the snapshot.
@@ -118,6 +120,12 @@ pub struct Cluster {
 }
 
 impl Cluster {
+    /// Notes that the agent in use is not read from this time on.
+    pub(crate) fn begin_gap(&mut self, at: WallTime) {
+        self.gaps.begin(at);
+        self.checks.gaps.begin(at);
+    }
+
     pub fn agent(&self) -> Option<&Agent> {
         self.agents.get(usize::from(self.active.0))
     }
@@ -269,13 +277,16 @@ impl Cluster {
     }
 }
 
-/// The events that a Quorate agent has buffered from before the console connected.
+/// The events that a Quorate agent has buffered, which the console reads at each connection.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub enum PastEvents {
     #[default]
     Awaited,
-    /// Received, but not in the event log yet.
-    Pending(Box<EventLog>),
+    /// Received, but not in the event log yet. `is_first` is false if the log has those of an earlier connection.
+    Pending {
+        events: Arc<[Event]>,
+        is_first: bool,
+    },
     Logged,
     Unavailable,
 }

@@ -48,6 +48,11 @@ impl CheckHistory {
         self.from
     }
 
+    /// The last change, or the start of the history. The check has had its status at least since then.
+    pub fn latest(&self) -> StatusChange {
+        self.changes.back().copied().unwrap_or(StatusChange { at: self.from, to: self.first })
+    }
+
     /// Number of changes since a time.
     pub fn count(&self, since: WallTime) -> usize {
         self.changes.iter().filter(|change| change.at >= since).count()
@@ -82,6 +87,16 @@ impl ObservationGaps {
         self.since = self.since.or(Some(at));
     }
 
+    /// The start of the gap that has not ended yet.
+    pub fn open_since(&self) -> Option<WallTime> {
+        self.since
+    }
+
+    /// Forgets that gap, because its changes are known from the servers.
+    pub fn cancel(&mut self) {
+        self.since = None;
+    }
+
     pub fn end(&mut self, at: WallTime) {
         if let Some(since) = self.since.take() {
             if self.times.len() >= UNSEEN_MAX {
@@ -91,34 +106,37 @@ impl ObservationGaps {
         }
     }
 
+    fn overlaps(&self, start: WallTime, end: WallTime) -> bool {
+        self.since.is_some_and(|since| since < end) || self.times.iter().any(|(from, to)| *from < end && start < *to)
+    }
+
     fn covers(&self, start: WallTime, end: WallTime) -> bool {
         self.since.is_some_and(|since| since <= start)
             || self.times.iter().any(|(from, to)| *from <= start && end <= *to)
     }
 }
 
-/// Worst health of several checks by cell, oldest first; `None` for periods without data.
-pub fn cells<'p>(
-    pasts: impl Iterator<Item = &'p CheckHistory>,
+/// Worst health of several checks by cell, oldest first, from the time `from` on. A cell passes only if each check was
+/// observed throughout; if none was seen to fail either, it is `None`.
+pub fn cells(
+    histories: &[&CheckHistory],
+    from: WallTime,
     unseen: &ObservationGaps,
     now: WallTime,
 ) -> [Option<Health>; CELLS] {
     let step = i64::try_from(SPAN_US).unwrap_or(i64::MAX) / CELLS as i64;
-    let begin = now.micros() - step * CELLS as i64;
-    let mut cells = [None; CELLS];
-    for past in pasts {
-        for (at, cell) in (0..).zip(&mut cells) {
-            let start = WallTime::from_micros(begin + step * at);
-            // Include a change that happened right now in the last cell.
-            let end = WallTime::from_micros(begin + step * (at + 1) + 1);
-            if let Some(worst) = past.worst(start, end)
-                && !unseen.covers(start, end)
-            {
-                *cell = Some(cell.map_or(worst, |known: Health| known.min(worst)));
-            }
-        }
-    }
-    cells
+    let mut next = now.micros() - step * CELLS as i64;
+    [(); CELLS].map(|()| {
+        let start = WallTime::from_micros(next);
+        next += step;
+        let end = WallTime::from_micros(next);
+        // Include a change that happened right now in the last cell.
+        let after_end = WallTime::from_micros(next + 1);
+        let worst = histories.iter().filter_map(|history| history.worst(start.max(from), after_end)).min()?;
+        let is_observed = from <= end && !unseen.covers(start, end);
+        let is_whole = !unseen.overlaps(start, end) && histories.iter().all(|history| history.from <= start);
+        (is_observed && (is_whole || worst != Health::Passing)).then_some(worst)
+    })
 }
 
 #[cfg(test)]
@@ -140,19 +158,19 @@ mod tests {
             Some(Health::Other) => 'o',
             None => '.',
         };
-        let cells = cells(std::iter::once(past), unseen, s(8 * STEP_S));
+        let cells = cells(&[past], s(0), unseen, s(8 * STEP_S));
         assert_eq!(cells.iter().map(letter).collect::<String>(), expected);
     }
 
     #[test]
     fn cells_show_the_worst_health_and_nothing_unobserved() {
         let mut past = CheckHistory::new(s(2 * STEP_S), Health::Passing);
-        check(&past, &ObservationGaps::default(), ".ppppppp");
+        check(&past, &ObservationGaps::default(), "..pppppp");
         past.record(s(4 * STEP_S + 10), Health::Critical);
         past.record(s(4 * STEP_S + 20), Health::Passing);
-        check(&past, &ObservationGaps::default(), ".pppcppp");
+        check(&past, &ObservationGaps::default(), "..ppcppp");
         past.record(s(8 * STEP_S), Health::Warning);
-        check(&past, &ObservationGaps::default(), ".pppcppw");
+        check(&past, &ObservationGaps::default(), "..ppcppw");
     }
 
     #[test]
@@ -162,7 +180,7 @@ mod tests {
         unseen.begin(s(3 * STEP_S));
         check(&past, &unseen, "ppp.....");
         unseen.end(s(6 * STEP_S + 5));
-        check(&past, &unseen, "ppp...pp");
+        check(&past, &unseen, "ppp....p");
     }
 
     #[test]

@@ -179,6 +179,7 @@ impl Msg {
             // The total number of checks adds weight, because stepping back sorts them all again for each such message.
             Polled::CheckDiff { changed, removed, total } => 1 + changed.len() + removed.len() + total / 100,
             Polled::Conditions(response) => 1 + response.conditions.len(),
+            Polled::HealthChanges(Some(list)) => 1 + list.changes.len(),
             Polled::CheckAges(ages) => 1 + ages.checks.len(),
             Polled::List(response) => 1 + response.count(),
             Polled::Services(rows) => 1 + rows.len(),

@@ -93,9 +93,10 @@ pub enum Polled {
     Unregistered(Vec<EntryNode>),
     /// `/v1/agent/events?past=…`, once for each connection to a Quorate agent; `None` if it does not provide them
     PastEvents(Option<Vec<Event>>),
-    /// `/v1/changes/health`, once for each connection, after the checks; `None` if the agent or its servers lack it
+    /// `/v1/changes/health`: whole before the first checks of a connection, and the new changes after each list of
+    /// checks; `None` if it cannot be read
     #[serde(skip)]
-    PastHealth(Option<HealthChanges>),
+    HealthChanges(Option<HealthChanges>),
     /// Recent changes: from `/v1/changes`, or from comparing successive lists if the servers lack that endpoint
     #[serde(skip)]
     Changes(changes::Report),

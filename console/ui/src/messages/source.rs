@@ -68,7 +68,7 @@ impl Source {
             | Polled::AgentChecks { .. }
             | Polled::FilteredByAcls { .. }
             | Polled::PastEvents(_)
-            | Polled::PastHealth(_)
+            | Polled::HealthChanges(_)
             | Polled::CheckAges(_) => {
                 return None;
             }

@@ -170,7 +170,6 @@ impl History {
 
     pub fn store_model(&mut self, model: Model) {
         let rows = model.cluster.members.count(shared_events::Pool::Lan)
-            + model.cluster.event_log.len()
             + model.cluster.checks.rows().len()
             + model.cluster.services.count()
             + model.cluster.instances.count()
@@ -279,9 +278,9 @@ impl History {
 
 impl Polled {
     /// Whether this response is neither kept in the history nor recorded. That includes past events, because they name
-    /// keys, and past changes of health, which are no step of the history.
+    /// keys.
     pub fn is_confidential(&self) -> bool {
         let is_confidential = |source| ObjectKind::all().any(|kind| kind.is_confidential && kind.reads(source));
-        matches!(self, Self::PastEvents(_) | Self::PastHealth(_)) || Source::of(self).is_some_and(is_confidential)
+        matches!(self, Self::PastEvents(_)) || Source::of(self).is_some_and(is_confidential)
     }
 }

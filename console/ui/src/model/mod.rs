@@ -138,7 +138,7 @@ impl Model {
         let cluster = Cluster { agents, ..Cluster::default() };
         let consents = setup.preferences.consents.clone();
         let mut model = Self { setup, cluster, consents, dirty: true, ..Self::default() };
-        model.cluster.event_log.utc_offset_s = model.setup.utc_offset_s;
+        model.cluster.event_log.view.utc_offset_s = model.setup.utc_offset_s;
         if model.setup.demo {
             // The guide begins with a crash of the leader, which the timeline shows.
             model.place.screen = Screen::Raft;

@@ -11,7 +11,7 @@ use shared_cluster::wording::check_output;
 use shared_events::{CheckEvent, CheckState};
 use shared_time::WallTime;
 
-use super::log_entries::{self, StatusChange};
+use super::health_changes;
 use crate::cluster::Cluster;
 use crate::cluster::instances::arrange;
 use crate::messages::check::{Check, CheckDefinition, CheckKey};
@@ -105,6 +105,11 @@ pub(crate) fn apply_check_diff(cluster: &mut Cluster, at: WallTime, changed: Vec
 
 pub(crate) fn checks(cluster: &mut Cluster, at: WallTime, rows: Vec<Arc<Check>>) {
     let drained = Arc::clone(&cluster.checks.maintenance);
+    let are_listed = health_changes::are_listed(cluster);
+    if are_listed {
+        cluster.checks.gaps.cancel();
+    }
+    let gap_start = cluster.checks.gaps.open_since().filter(|_| cluster.checks.known);
     let changed = cluster.checks.replace(rows, at);
     if cluster.checks.maintenance != drained {
         cluster.members.table.invalidate();
@@ -112,10 +117,8 @@ pub(crate) fn checks(cluster: &mut Cluster, at: WallTime, rows: Vec<Arc<Check>>)
     cluster.services.recount();
     // Sort the instances again, because they can be ordered by the time of their last change.
     cluster.instances.table.invalidate();
-    for (check, before) in changed {
-        let change =
-            StatusChange { subject: check.subject(), before: &before, status: &check.status, output: check.cause() };
-        cluster.event_log.push(log_entries::status_change(at, &check.node, &change));
+    if !are_listed {
+        health_changes::polled(cluster, at, gap_start, &changed);
     }
 }
 

@@ -5,10 +5,11 @@ use shared_events::Level;
 use shared_i18n::t;
 use shared_time::WallTime;
 
-use super::log_entries;
+use super::log_entries::{self, Missing};
 use crate::cluster::Cluster;
 use crate::cluster::agent::Agent;
 use crate::cluster::event_log::{Kind, NewEntry};
+use crate::cluster::gaps::Feed;
 use crate::messages::connection::{AgentId, AgentKind, ConnectionError, ConnectionState, Route};
 
 /// Handles a new connection state. Returns whether the screen changed.
@@ -16,6 +17,7 @@ pub(crate) fn state_changed(cluster: &mut Cluster, id: AgentId, at: WallTime, st
     cluster.now = cluster.now.max(at);
     let Some(agent) = cluster.agent_mut(id) else { return false };
     let was_live = matches!(agent.connection, ConnectionState::Live { .. });
+    let heard_at = agent.last_contact.unwrap_or(at);
     let address = shared_api::address::node(&agent.address).unwrap_or(&agent.address).to_owned();
     let message = log_message(agent, &address, &state);
     match &state {
@@ -35,7 +37,7 @@ pub(crate) fn state_changed(cluster: &mut Cluster, id: AgentId, at: WallTime, st
         ConnectionState::Connecting { .. } | ConnectionState::Idle | ConnectionState::Unobserved { .. } => {}
     }
     if was_live && !matches!(state, ConnectionState::Live { .. }) && id == cluster.active {
-        cluster.checks.gaps.begin(at);
+        cluster.begin_gap(heard_at);
     }
     let Some(agent) = cluster.agent_mut(id) else { return false };
     let goes_live = matches!(state, ConnectionState::Live { .. });
@@ -49,16 +51,30 @@ pub(crate) fn state_changed(cluster: &mut Cluster, id: AgentId, at: WallTime, st
         cluster.event_log.push(NewEntry { at, node: "console".into(), kind: Kind::Console, level, mark, text });
     }
     if goes_live && !was_live {
-        if id != cluster.active && !cluster.is_live() {
+        let is_same_agent = id == cluster.active;
+        if !is_same_agent && !cluster.is_live() {
             cluster.active = id;
             log_entries::console(cluster, at, Mark::Good, t!("now connected to {address}", address));
         }
         if id == cluster.active {
             cluster.poll_errors.clear();
             cluster.is_loading_snapshot = false;
+            log_gap(cluster, at, is_same_agent);
         }
     }
     true
+}
+
+/// Logs what the agent in use cannot tell of the time without a connection. A Quorate agent resumes its stream, or else
+/// begins a snapshot, which logs the gap. It relays the leader's sessions and locks only while somebody reads them.
+fn log_gap(cluster: &mut Cluster, at: WallTime, is_same_agent: bool) {
+    let Some(start) = cluster.gaps.end(Feed::Agent) else { return };
+    let is_only_server = cluster.raft.peers.len() == 1 && cluster.identity().is_some_and(|identity| identity.server);
+    if cluster.agent().and_then(|agent| agent.kind) == Some(AgentKind::HashiCorp) {
+        log_entries::gap(cluster, start, at, Missing::Events);
+    } else if is_same_agent && !is_only_server {
+        log_entries::gap(cluster, start, at, Missing::Locks);
+    }
 }
 
 /// The entry of the event log about a new connection state, if it deserves one. `agent` still has the old state.

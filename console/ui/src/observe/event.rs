@@ -6,13 +6,14 @@ use shared_cluster::raft::Peer;
 use shared_cluster::timeline::Phase;
 use shared_cluster::wording::{election_text, event_text};
 use shared_events::{
-    AgentEvent, Body, ElectionEvent, ElectionRecord, ElectionResult, Event, LogEvent, Pool, RaftEvent, RaftPeer,
-    RaftState, ReplicationEvent,
+    AgentEvent, Body, ElectionEvent, ElectionRecord, ElectionResult, Event, Pool, RaftEvent, RaftPeer, RaftState,
+    ReplicationEvent,
 };
 use shared_i18n::t;
 use shared_time::WallTime;
 
-use super::{catalog, leadership, log_entries, members, polled, raft_configuration, server_names};
+use super::log_entries::Missing;
+use super::{catalog, leadership, log_entries, members, polled, raft_configuration, server_names, stream_entries};
 use crate::cluster::Cluster;
 use crate::cluster::event_log::{Kind, NewEntry};
 use crate::messages::StreamFrame;
@@ -27,7 +28,7 @@ const HELD_MAX: usize = 2_000;
 pub(crate) fn frame(cluster: &mut Cluster, at: WallTime, frame: StreamFrame) -> bool {
     match frame {
         StreamFrame::SnapshotBegin => {
-            begin_snapshot(cluster);
+            begin_snapshot(cluster, at);
             cluster.reset_reason = None;
         }
         StreamFrame::SnapshotEnd => {
@@ -41,6 +42,7 @@ pub(crate) fn frame(cluster: &mut Cluster, at: WallTime, frame: StreamFrame) -> 
                 apply(cluster, at, event, false);
             }
             cluster.is_loading_snapshot = false;
+            cluster.gaps.stream_read_at = Some(at);
             apply_other_agents_events(cluster, at);
             if let Some(reason) = cluster.reset_reason.take() {
                 log_entries::console(
@@ -52,7 +54,7 @@ pub(crate) fn frame(cluster: &mut Cluster, at: WallTime, frame: StreamFrame) -> 
             }
         }
         StreamFrame::Reset { reason } => {
-            begin_snapshot(cluster);
+            begin_snapshot(cluster, at);
             // The reason is logged later, once the agent has identified itself, since it may have been restarted.
             cluster.reset_reason = Some(reason);
         }
@@ -69,7 +71,11 @@ pub(crate) fn frame(cluster: &mut Cluster, at: WallTime, frame: StreamFrame) -> 
     true
 }
 
-fn begin_snapshot(cluster: &mut Cluster) {
+/// A stream that begins anew has no events of the time since the last one. The agent's buffer may have some.
+fn begin_snapshot(cluster: &mut Cluster, at: WallTime) {
+    if let Some(start) = cluster.gaps.stream_read_at.take() {
+        log_entries::gap(cluster, start, at, Missing::Events);
+    }
     cluster.is_loading_snapshot = true;
     cluster.deferred_events.clear();
     cluster.members.begin_snapshot(None);
@@ -77,6 +83,9 @@ fn begin_snapshot(cluster: &mut Cluster) {
 
 /// Applies an event of the active agent. State is always applied; log entries are made once per event.
 pub(crate) fn event(cluster: &mut Cluster, agent: AgentId, at: WallTime, event: Event) -> bool {
+    if !cluster.is_loading_snapshot {
+        cluster.gaps.stream_read_at = Some(at);
+    }
     // The active agent relays Raft events of other servers.
     let relays = matches!(event.body, Body::Raft(_) | Body::Election(_) | Body::Replication(_));
     if relays && event.origin.boot != event.id.boot {
@@ -176,10 +185,17 @@ pub(crate) fn apply_other_agents_events(cluster: &mut Cluster, at: WallTime) {
 }
 
 fn apply(cluster: &mut Cluster, at: WallTime, event: Event, is_duplicate: bool) {
+    if !is_duplicate
+        && !cluster.is_loading_snapshot
+        && is_logged_as_it_is(&event.body)
+        && let Some(entry) = stream_entries::of(cluster, &event)
+    {
+        cluster.event_log.push(entry);
+    }
     let Event { time, node, body, .. } = event;
     match body {
-        Body::Agent(_) => {}
-        Body::Member(body) => members::event(cluster, time, &node, body, is_duplicate),
+        Body::Agent(_) | Body::Service(_) | Body::User(_) | Body::Log(_) => {}
+        Body::Member(body) => members::event(cluster, time, &body),
         Body::Raft(body) => raft(cluster, time, &node, body, is_duplicate),
         Body::Election(_) if is_duplicate => {}
         Body::Election(body) => {
@@ -189,34 +205,24 @@ fn apply(cluster: &mut Cluster, at: WallTime, event: Event, is_duplicate: bool) 
         Body::Replication(ReplicationEvent::Progress(progress)) => {
             cluster.raft.record_progress(at, &progress);
         }
-        Body::Service(_) if is_duplicate => {}
-        Body::Service(body) => log_entries::service_event(cluster, time, &node, &body),
         // Take only the definition from the event, because the catalog reports the status of checks for the whole
         // cluster.
         Body::Check(body) => catalog::check_event(cluster, &node, &body),
         Body::Session(_) | Body::Lock(_) if is_duplicate => {}
-        Body::Session(_) | Body::Lock(_) => {
-            cluster.private.keys.locks.record(time, &node, &body);
-            log_entries::lock_event(cluster, time, &node, &body);
-        }
-        Body::User(_) if is_duplicate => {}
-        Body::User(body) => log_entries::user_event(cluster, time, &node, &body),
-        Body::Log(_) if is_duplicate => {}
-        Body::Log(LogEvent::Line { level, logger, message }) => {
-            // Raft and gossip events have their own log entries. The agent's own lines are kept as they are.
-            let (kind, text) = match logger.as_str() {
-                "agent" => (Kind::Agent, message),
-                _ => (Kind::Log, format!("{}: {message}", logger.strip_prefix("agent.").unwrap_or(&logger))),
-            };
-            log_entries::log(cluster, time, &node, level, kind, text);
-        }
+        Body::Session(_) | Body::Lock(_) => cluster.private.keys.locks.record(time, &node, &body),
     }
 }
 
-/// Whether this event was logged before, from this or another agent.
+/// Whether the entry of an event needs nothing but the event. Those of leaders and elections depend on what was logged
+/// before, and the catalog reports the health of all nodes.
+fn is_logged_as_it_is(body: &Body) -> bool {
+    !matches!(body, Body::Election(_) | Body::Check(_) | Body::Raft(RaftEvent::LeaderLost { .. }))
+}
+
+/// Whether this event was applied before, from this or another agent.
 fn is_duplicate(cluster: &mut Cluster, event: &Event) -> bool {
     let origin = &event.origin;
-    let key = (origin.node.clone(), origin.boot.clone());
+    let key = (origin.node.clone(), origin.boot.clone(), event.body.kind());
     if cluster.last_seqs.len() >= ORIGINS_MAX && !cluster.last_seqs.contains_key(&key) {
         cluster.last_seqs.clear();
     }
@@ -274,7 +280,7 @@ fn raft(cluster: &mut Cluster, time: WallTime, node: &str, event: RaftEvent, is_
             let is_successor_logged = cluster.raft.last_logged_leader_term > Some(term);
             if is_authoritative(cluster, node) && !is_successor_logged && !is_duplicate {
                 let leader = server_names::resolve(cluster, leader_id);
-                log_entries::leader_lost(cluster, time, node, &leader, &cause);
+                log_entries::push_raft(cluster, log_entries::leader_lost(time, node, &leader, &cause));
             }
         }
         RaftEvent::LeaderElected { term, leader, .. } => {
@@ -293,22 +299,12 @@ fn raft(cluster: &mut Cluster, time: WallTime, node: &str, event: RaftEvent, is_
         RaftEvent::LeaderConfirmed { term } => {
             log_entries::election_step(cluster, time, node, Mark::Good, event_text::confirmed(term));
         }
-        RaftEvent::Gap { from_term, to_term } => {
-            log_entries::raft(cluster, time, node, Mark::Warning, event_text::gap(from_term, to_term));
-        }
         RaftEvent::MembershipChanged { peers } => {
-            let text = event_text::membership(&peers);
             if is_authoritative(cluster, node) && !cluster.raft.is_configured_remotely {
                 raft_configuration::configure(cluster, time, convert(peers));
             }
-            log_entries::raft(cluster, time, node, Mark::Good, text);
         }
-        RaftEvent::SnapshotTaken { index } => {
-            log_entries::raft(cluster, time, node, Mark::Good, event_text::snapshot_taken(index));
-        }
-        RaftEvent::SnapshotRestored { index } => {
-            log_entries::raft(cluster, time, node, Mark::Warning, event_text::snapshot_restored(index));
-        }
+        RaftEvent::Gap { .. } | RaftEvent::SnapshotTaken { .. } | RaftEvent::SnapshotRestored { .. } => {}
     }
 }
 

@@ -5,22 +5,19 @@ use shared_cluster::health::Health;
 use shared_cluster::mark::Mark;
 use shared_cluster::raft::Peer;
 use shared_cluster::timeline::Phase;
-use shared_cluster::wording::member_text::{self, MemberChangeText};
 use shared_cluster::wording::{self, check_output, election_text, event_text};
-use shared_events::{
-    Body, ElectionRecord, ElectionResult, Level, MemberEvent, MemberState, Pool, ServiceEvent, UserEvent,
-};
+use shared_events::{ElectionRecord, ElectionResult, Level, MemberState, Pool};
 use shared_i18n::t;
 use shared_text::format;
 use shared_time::WallTime;
 
 use crate::cluster::Cluster;
-use crate::cluster::event_log::{Kind, NewEntry};
+use crate::cluster::event_log::{Clock, Entry, Kind, NewEntry, Subject, Topic};
 
 /// The term of a cluster's first leader.
 const FIRST_TERM: u64 = 1;
 /// The servers report the loss of the old leader at most this long before or after a transfer.
-const TRANSFER_US: u64 = 1_000_000;
+const TRANSFER_US: i64 = 1_000_000;
 
 /// Logs a message of the console itself.
 pub(crate) fn console(cluster: &mut Cluster, at: WallTime, mark: Mark, text: String) {
@@ -28,23 +25,72 @@ pub(crate) fn console(cluster: &mut Cluster, at: WallTime, mark: Mark, text: Str
     cluster.event_log.push(NewEntry { at, node: "console".into(), kind: Kind::Console, level, mark, text });
 }
 
-pub(crate) fn raft(cluster: &mut Cluster, at: WallTime, node: &str, mark: Mark, text: String) {
-    let level = if mark == Mark::Failed { Level::Warn } else { Level::Info };
-    cluster.event_log.push(NewEntry { at, node: node.into(), kind: Kind::Raft, level, mark, text });
-    fold_transfers(cluster);
+/// The events that a gap may lack.
+#[derive(Clone, Copy)]
+pub(super) enum Missing {
+    Events,
+    Health,
+    Changes,
+    Locks,
 }
 
-/// Folds the rows about the loss of a leader that has handed its leadership over.
-pub(super) fn fold_transfers(cluster: &mut Cluster) {
-    let elections = cluster.raft.elections.newest();
-    let transfers: Vec<&Election> = elections.filter(|it| it.is_transfer() && it.outcome == Outcome::Won).collect();
-    cluster.event_log.fold(|entry| {
-        let is_during =
-            |it: &&Election| it.at.micros_since(entry.at).max(entry.at.micros_since(it.until)) < TRANSFER_US;
+/// Logs a gap at its start, unless the log says already that any event of that time may be missing.
+pub(super) fn gap(cluster: &mut Cluster, start: WallTime, end: WallTime, missing: Missing) {
+    let of_all = Subject::new(Topic::Gap, "", "");
+    if end <= start || cluster.event_log.store().about(&of_all, start).next().is_some() {
+        return;
+    }
+    let time = format::age(end.micros_since(start));
+    let (object, text) = match missing {
+        Missing::Events => ("", t!("gap of {time}: events may be missing", time)),
+        Missing::Health => ("health", t!("gap of {time}: changes of health may be missing", time)),
+        Missing::Changes => ("changes", t!("gap of {time}: changes may be missing", time)),
+        Missing::Locks => ("locks", t!("gap of {time}: sessions and locks may be missing", time)),
+    };
+    let new = NewEntry {
+        at: start,
+        node: "console".into(),
+        kind: Kind::Console,
+        level: Level::Warn,
+        mark: Mark::Unknown,
+        text,
+    };
+    let entry = new.about(Subject::new(Topic::Gap, "", object), Clock::Poll);
+    // The Overview omits sessions and locks.
+    cluster.event_log.push(if matches!(missing, Missing::Locks) { entry.detail() } else { entry });
+}
+
+pub(crate) fn raft(cluster: &mut Cluster, at: WallTime, node: &str, mark: Mark, text: String) {
+    push_raft(cluster, raft_entry(at, node, mark, text).into());
+}
+
+pub(super) fn raft_entry(at: WallTime, node: &str, mark: Mark, text: String) -> NewEntry {
+    let level = if mark == Mark::Failed { Level::Warn } else { Level::Info };
+    NewEntry { at, node: node.into(), kind: Kind::Raft, level, mark, text }
+}
+
+pub(super) fn push_raft(cluster: &mut Cluster, entry: Entry) {
+    cluster.event_log.push(entry);
+    explain_transfers(cluster);
+}
+
+/// Marks the entries about the loss of a leader as routine, if it has handed its leadership over.
+pub(super) fn explain_transfers(cluster: &mut Cluster) {
+    let is_explained = |entry: &Entry| {
         let is_loss = (entry.kind, entry.mark) == (Kind::Raft, Mark::Failed);
-        let is_raft_log = entry.kind == Kind::Log && entry.text.starts_with("server.raft:");
-        (is_loss || is_raft_log) && transfers.iter().any(is_during)
-    });
+        is_loss || (entry.kind == Kind::Log && entry.text.starts_with("server.raft:"))
+    };
+    for transfer in cluster.raft.elections.newest().filter(|it| it.is_transfer() && it.outcome == Outcome::Won) {
+        let start = WallTime::from_micros(transfer.at.micros().saturating_sub(TRANSFER_US));
+        let end = WallTime::from_micros(transfer.until.max(transfer.at).micros().saturating_add(TRANSFER_US));
+        cluster.event_log.explain(start..=end, is_explained);
+    }
+}
+
+/// The entry of a leader whose term is unknown, as a poll or a log line names it.
+pub(super) fn leads_now(at: WallTime, from: &str, name: &str) -> Entry {
+    let new = raft_entry(at, from, Mark::Leader, t!("{name} leads now", name));
+    new.about(Subject::new(Topic::Raft("leads"), "", name), Clock::Node(from.into()))
 }
 
 /// Logs one step of an election at debug level. At the usual level the election has a single row, from which all its
@@ -79,7 +125,20 @@ pub(crate) fn new_leader(cluster: &mut Cluster, at: WallTime, from: &str, leader
     cluster.raft.observe_term(term);
     if cluster.raft.last_logged_leader_term < Some(term) {
         cluster.raft.last_logged_leader_term = Some(term);
-        raft(cluster, at, from, Mark::Leader, election_row(leader, term));
+        let new = raft_entry(at, from, Mark::Leader, election_row(leader, term));
+        push_raft(cluster, new.about(won_election(leader, term), Clock::Node(from.into())));
+    }
+}
+
+fn won_election(leader: &str, term: u64) -> Subject {
+    Subject::new(Topic::Numbered(Kind::Raft), leader, &term.to_string())
+}
+
+/// A candidate can lose several pre-votes in one term, which differ in their start.
+fn election_subject(ElectionRecord { term, candidate, at, result, .. }: &ElectionRecord) -> Subject {
+    match result {
+        ElectionResult::Won => won_election(candidate, *term),
+        _ => Subject::new(Topic::Numbered(Kind::Raft), candidate, &format!("{term} {at}")),
     }
 }
 
@@ -94,13 +153,14 @@ pub(crate) fn election_outage(cluster: &mut Cluster, at: WallTime, from: &str, r
         && let Some(ms) = record.no_writes_ms
     {
         let row = election_row(&record.candidate, record.term);
-        cluster.event_log.rewrite(&row, &t!("{row}, no writes for {time}", row, time = format::millis(ms)));
+        let text = t!("{row}, no writes for {time}", row, time = format::millis(ms));
+        cluster.event_log.rewrite(&election_subject(record), &text);
     }
 }
 
-/// Logs that the server `from` has lost its leader. Other servers may still follow that leader.
-pub(crate) fn leader_lost(cluster: &mut Cluster, at: WallTime, from: &str, leader: &str, cause: &str) {
-    raft(cluster, at, from, Mark::Failed, event_text::leader_lost(&format!("leader {leader}"), cause));
+/// The entry of the server `from` having lost its leader. Other servers may still follow that leader.
+pub(super) fn leader_lost(at: WallTime, from: &str, leader: &str, cause: &str) -> Entry {
+    raft_entry(at, from, Mark::Failed, event_text::leader_lost(&format!("leader {leader}"), cause)).into()
 }
 
 /// Records the result of an election.
@@ -131,14 +191,12 @@ pub(crate) fn election_ended(cluster: &mut Cluster, at: WallTime, from: &str, re
         LogMode::Skip => {}
         // A won election is logged only as a step, because the row about its new leader stands for it.
         LogMode::Now if record.result == ElectionResult::Won => election_step(cluster, at, from, mark, text),
-        LogMode::Now => raft(cluster, at, from, mark, text),
-        LogMode::Past => {
-            let node = from.to_owned();
-            let level = Level::Info;
-            cluster.event_log.insert(NewEntry { at, node, kind: Kind::Raft, level, mark, text });
+        LogMode::Now | LogMode::Past => {
+            let new = raft_entry(at, from, mark, text);
+            cluster.event_log.push(new.about(election_subject(record), Clock::Node(from.into())));
         }
     }
-    fold_transfers(cluster);
+    explain_transfers(cluster);
 }
 
 /// Records that the winner of this election committed its first entry at `at`.
@@ -175,89 +233,49 @@ pub(crate) fn vote(cluster: &mut Cluster, at: WallTime, from: &str, vote: &Vote<
     }
 }
 
-pub(crate) fn user_event(cluster: &mut Cluster, at: WallTime, from: &str, event: &UserEvent) {
-    push(cluster, is_internal(event), gossip(at, from, Mark::Good, event_text::user(event)));
+/// A change of a check's status. `service` is empty for a check of the node.
+pub(super) struct StatusChange<'a> {
+    pub(super) check_id: &'a str,
+    pub(super) service: &'a str,
+    pub(super) before: &'a str,
+    pub(super) status: &'a str,
+    pub(super) output: &'a str,
 }
 
-/// Whether the agents have fired this user event themselves, like `consul:new-leader`.
-pub(super) fn is_internal(event: &UserEvent) -> bool {
-    matches!(event, UserEvent::Fired { event_id: None, .. })
-}
-
-pub(crate) fn service_event(cluster: &mut Cluster, at: WallTime, from: &str, event: &ServiceEvent) {
-    let Some((mark, text)) = event_text::service(event) else { return };
-    cluster.event_log.push(NewEntry { at, node: from.into(), kind: Kind::Check, level: Level::Info, mark, text });
-}
-
-/// A change of a check's status. `subject` is its service, or the ID of a node's check.
-pub(crate) struct StatusChange<'a> {
-    pub(crate) subject: &'a str,
-    pub(crate) before: &'a str,
-    pub(crate) status: &'a str,
-    pub(crate) output: &'a str,
-}
-
-/// The entry of a status change. It is the same for all sources, so that the log has each change once.
-pub(crate) fn status_change(at: WallTime, node: &str, change: &StatusChange<'_>) -> NewEntry {
-    let StatusChange { subject, before, status, output } = *change;
+pub(super) fn status_change(at: WallTime, node: &str, change: &StatusChange<'_>, clock: Clock) -> Entry {
+    let StatusChange { check_id, service, before, status, output } = *change;
     let health = Health::parse(status);
     let level = if health <= Health::Warning { Level::Warn } else { Level::Info };
     let output = output.lines().next().unwrap_or_default();
     let output = if output.is_empty() { String::new() } else { format!(": {}", check_output::reason(output)) };
+    let subject = event_text::check_subject(service, check_id);
     let text = t!("{subject}: {before} to {status}{output}", subject, before, status, output);
-    NewEntry { at, node: node.to_owned(), kind: Kind::Check, level, mark: wording::health_mark(health), text }
+    let new =
+        NewEntry { at, node: node.to_owned(), kind: Kind::Check, level, mark: wording::health_mark(health), text };
+    new.about(Subject::new(Topic::Health(health), node, check_id), clock)
 }
 
-/// Logs an event of a session or a lock.
-pub(crate) fn lock_event(cluster: &mut Cluster, at: WallTime, from: &str, event: &Body) {
-    let Some((mark, text)) = event_text::line(event) else { return };
-    let kind = if matches!(event, Body::Lock(_)) { Kind::Lock } else { Kind::Session };
-    let level = if mark == Mark::Warning { Level::Warn } else { Level::Info };
-    cluster.event_log.push(NewEntry { at, node: from.into(), kind, level, mark, text });
+/// The subject of a member's change. Not every source tells a first join from a later one.
+pub(super) fn member_subject(pool: Pool, name: &str, word: &'static str) -> Subject {
+    Subject::new(Topic::Member(pool, if word == "rejoined" { "joined" } else { word }), "", name)
 }
 
-/// Logs a change of a member that polling has found.
-pub(crate) fn member(cluster: &mut Cluster, at: WallTime, from: &str, of: &MemberState, mark: Mark, text: String) {
-    push(cluster, is_wan_double(cluster, of), gossip(at, from, mark, text));
-}
-
-/// Logs an entry such as `server failed: srv-3, no response, 2 confirmations`.
-pub(crate) fn member_event(
-    cluster: &mut Cluster,
+/// The entry of a change of a member that a poll has found.
+pub(super) fn member(
+    cluster: &Cluster,
     at: WallTime,
-    from: &str,
-    event: &MemberEvent,
-    change: &MemberChangeText,
-) {
-    push(cluster, is_routine(cluster, event), gossip(at, from, change.mark, member_text::line(event, change)));
-}
-
-fn push(cluster: &mut Cluster, is_folded: bool, entry: NewEntry) {
-    if is_folded {
-        cluster.event_log.push_folded(entry);
-    } else {
-        cluster.event_log.push(entry);
-    }
-}
-
-pub(super) fn is_routine(cluster: &Cluster, event: &MemberEvent) -> bool {
-    event.changes_only_tags() || is_wan_double(cluster, event.state())
+    of: &MemberState,
+    word: &'static str,
+    mark: Mark,
+    text: String,
+) -> Entry {
+    let level = if mark == Mark::Failed { Level::Warn } else { Level::Info };
+    let new = NewEntry { at, node: cluster.agent_node().to_owned(), kind: Kind::Gossip, level, mark, text };
+    new.about(member_subject(of.pool, &of.name, word), Clock::Poll).routine(is_wan_double(cluster, of))
 }
 
 /// Whether this is the WAN entry of a server of this datacenter. Such a server is in both pools, and each pool reports
 /// its changes.
-fn is_wan_double(cluster: &Cluster, member: &MemberState) -> bool {
+pub(super) fn is_wan_double(cluster: &Cluster, member: &MemberState) -> bool {
     member.pool == Pool::Wan && member.tags.get("dc") == cluster.datacenter.as_ref()
-}
-
-fn gossip(at: WallTime, from: &str, mark: Mark, text: String) -> NewEntry {
-    let level = if mark == Mark::Failed { Level::Warn } else { Level::Info };
-    NewEntry { at, node: from.into(), kind: Kind::Gossip, level, mark, text }
-}
-
-/// Logs a line that has no meaning beyond its text.
-pub(crate) fn log(cluster: &mut Cluster, at: WallTime, from: &str, level: Level, kind: Kind, text: String) {
-    let mark = event_text::level_mark(level);
-    let level = raw_level(level);
-    cluster.event_log.push_detail(NewEntry { at, node: from.into(), kind, level, mark, text });
 }

@@ -13,13 +13,8 @@ use crate::cluster::Cluster;
 use crate::cluster::member::{Member, MemberChange, Suspicion};
 use crate::messages::Source;
 
-/// Applies a member event of the stream. If `is_logged` is set, another agent has reported the event before, so it is
-/// not logged again.
-pub(crate) fn event(cluster: &mut Cluster, time: WallTime, from: &str, event: MemberEvent, is_logged: bool) {
-    let change = member_text::change(&event);
-    if let (Some(change), false, false) = (&change, is_logged, cluster.is_loading_snapshot) {
-        log_entries::member_event(cluster, time, from, &event, change);
-    }
+/// Applies a member event of the stream.
+pub(crate) fn event(cluster: &mut Cluster, time: WallTime, event: &MemberEvent) {
     let MemberReport { state, provenance } = event.report().clone();
     let pool = state.pool;
     let name = state.name.clone();
@@ -53,7 +48,7 @@ pub(crate) fn event(cluster: &mut Cluster, time: WallTime, from: &str, event: Me
     let suspicion = suspicion(time, &state, &provenance);
     cluster.members.put(state, Some(time));
     cluster.members.set_suspicion(pool, &name, suspicion);
-    if let Some(change) = change.filter(|_| !event.changes_only_tags()) {
+    if let Some(change) = member_text::change(event).filter(|_| !event.changes_only_tags()) {
         let MemberChangeText { mark, word, text } = change;
         let change = MemberChange { at: time, mark, word: word.to_owned(), text };
         let note = (!change.text.is_empty()).then(|| change.sentence());
@@ -76,8 +71,18 @@ fn later(time: WallTime, ms: u64) -> WallTime {
     WallTime::from_micros(time.micros().saturating_add(i64::try_from(ms.saturating_mul(1_000)).unwrap_or(i64::MAX)))
 }
 
+/// A response with the members of a pool.
+#[derive(Clone, Copy)]
+pub(super) struct MemberPoll {
+    pub(super) at: WallTime,
+    pub(super) pool: Pool,
+    /// The start of the gap that this response ends.
+    pub(super) gap_start: Option<WallTime>,
+}
+
 /// Records a status change found by polling. `before` is `None` for a new member.
-pub(crate) fn status_polled(cluster: &mut Cluster, at: WallTime, pool: Pool, name: &str, before: Option<MemberStatus>) {
+pub(super) fn status_polled(cluster: &mut Cluster, poll: MemberPoll, name: &str, before: Option<MemberStatus>) {
+    let MemberPoll { at, pool, gap_start } = poll;
     let Some(member) = cluster.members.find(pool, name) else { return };
     let state = member.state.clone();
     let status = state.status;
@@ -88,21 +93,20 @@ pub(crate) fn status_polled(cluster: &mut Cluster, at: WallTime, pool: Pool, nam
     };
     let text = before.map_or(String::new(), |before| t!("was {status}", status = status_word(before)));
     cluster.members.record_change(pool, name, MemberChange { at, mark: status.into(), word: word.to_owned(), text });
-    // Log the change here only for the WAN pool, or if the agent's log cannot be read. Otherwise that log reports the
+    // Log the change here only for the WAN pool, or if the agent's log was not read. Otherwise that log reports the
     // same change, together with its cause.
-    if pool == Pool::Wan || cluster.poll_errors.contains_key(&Source::Monitor) {
-        let reporter = cluster.agent_node().to_owned();
-        let pool = pool_suffix(pool);
-        log_entries::member(cluster, at, &reporter, &state, Mark::from(status), format!("{name}{pool} {word}"));
+    if pool == Pool::Wan || gap_start.is_some() || cluster.poll_errors.contains_key(&Source::Monitor) {
+        let text = format!("{name}{} {word}", pool_suffix(pool));
+        let entry = log_entries::member(cluster, at, &state, word, Mark::from(status), text);
+        cluster.event_log.push(entry.polled(gap_start));
     }
 }
 
 /// Logs that a member is no longer listed.
-pub(crate) fn unlisted(cluster: &mut Cluster, at: WallTime, member: &Member) {
-    let reporter = cluster.agent_node().to_owned();
-    let pool = pool_suffix(member.state.pool);
-    let text = t!("{name}{pool} is no longer listed", name = member.state.name, pool);
-    log_entries::member(cluster, at, &reporter, &member.state, Mark::Quiet, text);
+pub(super) fn unlisted(cluster: &mut Cluster, poll: MemberPoll, member: &Member) {
+    let text = t!("{name}{pool} is no longer listed", name = member.state.name, pool = pool_suffix(poll.pool));
+    let entry = log_entries::member(cluster, poll.at, &member.state, "reaped", Mark::Quiet, text);
+    cluster.event_log.push(entry.polled(poll.gap_start));
 }
 
 /// Records a change of a LAN member from a log line.

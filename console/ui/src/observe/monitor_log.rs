@@ -12,7 +12,7 @@ use super::log_elections::{self, Reporter};
 use super::log_parser::{self, Fact, Line};
 use super::{leadership, log_entries, members};
 use crate::cluster::Cluster;
-use crate::cluster::event_log::{Kind, NewEntry};
+use crate::cluster::event_log::{Clock, Entry, Kind, NewEntry};
 use crate::messages::connection::AgentId;
 
 /// Handles one line from the monitor endpoint. Returns whether it is displayed.
@@ -24,12 +24,15 @@ pub(crate) fn line(cluster: &mut Cluster, agent: AgentId, received: WallTime, te
     }
     let Some(line) = log_parser::parse(text) else {
         if is_active && !text.trim().is_empty() {
-            log_entries::log(cluster, received, &node, Level::Info, Kind::Log, text.trim().to_owned());
+            let text = text.trim().to_owned();
+            let new = NewEntry { at: received, node, kind: Kind::Log, level: Level::Debug, mark: Mark::Good, text };
+            cluster.event_log.push(new.line());
         }
         return is_active;
     };
     let at = line.at.unwrap_or(received);
     let fact = log_parser::fact(&line);
+    let has_headline = !line.logger.ends_with(".wan") && !is_repeated_suspicion(cluster, fact);
     if let Some(fact) = fact {
         suspicion(cluster, received, &node, fact);
         if let Fact::HealthUnknown { server } = fact {
@@ -56,30 +59,37 @@ pub(crate) fn line(cluster: &mut Cluster, agent: AgentId, received: WallTime, te
         Some(_) => line.level,
         None => log_entries::raw_level(line.level),
     };
-    let headline = if line.logger.ends_with(".wan") { None } else { fact.and_then(headline) };
-    let entry = NewEntry { at, node, kind, level, mark, text };
-    match headline {
-        Some(text) => {
-            cluster.event_log.push_detail(NewEntry { level: Level::Debug, ..entry.clone() });
-            cluster.event_log.push(NewEntry { text, ..entry });
+    let new = NewEntry { at, node, kind, level, mark, text };
+    match fact.filter(|_| has_headline).and_then(|fact| headline(fact, &new)) {
+        Some(headline) => {
+            cluster.event_log.push(NewEntry { level: Level::Debug, ..new }.line());
+            cluster.event_log.push(headline);
         }
-        None => cluster.event_log.push_detail(entry),
+        None => cluster.event_log.push(new.line()),
     }
     true
 }
 
-/// A short text such as `srv-2 failed`, for a new leader or a change of a member that only the log reports. The raw log
+/// Whether the line is about a member that is suspected or has failed already. Each further probe logs it again.
+fn is_repeated_suspicion(cluster: &Cluster, fact: Option<Fact<'_>>) -> bool {
+    let Some(Fact::Suspect { node }) = fact else { return false };
+    let status = cluster.members.find(Pool::Lan, node).map(|member| member.state.status);
+    matches!(status, Some(MemberStatus::Suspect | MemberStatus::Failed))
+}
+
+/// A short entry such as `srv-2 failed`, for a new leader or a change of a member that only the log reports. The raw log
 /// line itself is hidden by the level filter.
-fn headline(fact: Fact<'_>) -> Option<String> {
-    let (node, word) = match fact {
-        Fact::NewLeader { node } => return Some(t!("{name} leads now", name = node)),
+fn headline(fact: Fact<'_>, line: &NewEntry) -> Option<Entry> {
+    let (name, word) = match fact {
+        Fact::NewLeader { node } => return Some(log_entries::leads_now(line.at, &line.node, node)),
         Fact::Joined { node, .. } => (node, "joined"),
         Fact::Suspect { node } => (node, "suspected"),
         Fact::Failed { node, .. } => (node, "failed"),
         Fact::Left { node, .. } => (node, "left"),
         _ => return None,
     };
-    Some(format!("{node} {}", shared_i18n::translate(word)))
+    let new = NewEntry { text: format!("{name} {}", shared_i18n::translate(word)), ..line.clone() };
+    Some(new.about(log_entries::member_subject(Pool::Lan, name, word), Clock::Node(line.node.as_str().into())))
 }
 
 /// Notes that autopilot's next figures for this server may be old: when autopilot cannot reach a server, it repeats the

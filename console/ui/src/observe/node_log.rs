@@ -40,6 +40,7 @@ impl NodeLog {
         let (kind, mark) = classify(&line);
         let Line { at, level, logger, message } = line;
         let text = if logger.is_empty() { message.to_owned() } else { format!("{logger}: {message}") };
-        self.lines.push(NewEntry { at: at.unwrap_or(received), node: self.node.clone(), kind, level, mark, text });
+        self.lines
+            .push(NewEntry { at: at.unwrap_or(received), node: self.node.clone(), kind, level, mark, text }.line());
     }
 }

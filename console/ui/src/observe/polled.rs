@@ -9,16 +9,21 @@ use shared_events::{MemberState, MemberStatus, Pool};
 use shared_i18n::t;
 use shared_time::WallTime;
 
+use super::log_entries::Missing;
+use super::members::MemberPoll;
 use super::server_names::{leader_at, member_at};
 use super::server_stats::{self, go_millis};
 use super::{
-    catalog, compare, leadership, log_entries, members, monitor_log, past_events, past_health, raft_configuration,
+    catalog, compare, health_changes, leadership, log_entries, members, monitor_log, past_events, raft_configuration,
 };
 use crate::cluster::Cluster;
+use crate::cluster::event_log::Entry;
+use crate::cluster::gaps::{Feed, Gaps};
 use crate::cluster::keys::Holder;
 use crate::cluster::member::serf_status;
 use crate::cluster::metrics::INTERVAL_S;
 use crate::cluster::raft::raft_metrics::{AutopilotLimits, LogSyncTimes};
+use crate::messages::changes::Report;
 use crate::messages::connection::{AgentId, AgentKind, Identity};
 use crate::messages::polled::{CheckRow, Polled, Sample, SessionEntry};
 use crate::messages::{PollError, Source};
@@ -80,7 +85,7 @@ pub(crate) fn polled(cluster: &mut Cluster, agent: AgentId, at: WallTime, polled
             }
         }
         Polled::FilteredByAcls { list, is_filtered } => cluster.set_filtered(agent, list, is_filtered),
-        Polled::PastHealth(history) => past_health::received(cluster, at, history.as_ref()),
+        Polled::HealthChanges(list) => health_changes::received(cluster, at, list.as_ref()),
         Polled::PastEvents(events) => past_events::received(cluster, events),
         Polled::LogSyncTimes { mean_ms, max_ms } => {
             cluster.raft.sync_times = Some(LogSyncTimes::new(at, mean_ms, max_ms))
@@ -90,7 +95,7 @@ pub(crate) fn polled(cluster: &mut Cluster, agent: AgentId, at: WallTime, polled
             cluster.raft.sync_times = times.or(cluster.raft.sync_times);
             metrics(cluster, agent, at, sample);
         }
-        Polled::Changes(report) => cluster.event_log.add_changes(cluster.private.changes.apply(report, at)),
+        Polled::Changes(report) => changes(cluster, at, report),
         Polled::List(response) => cluster.resources.set(response),
         Polled::View(view) => compare::reported(cluster, agent, at, *view),
         Polled::AgentChecks { node, checks } => catalog::agent_checks(cluster, &node, &checks),
@@ -102,6 +107,13 @@ pub(crate) fn polled(cluster: &mut Cluster, agent: AgentId, at: WallTime, polled
         Polled::Unregistered(nodes) => cluster.members.set_unregistered(nodes.into_iter().map(|node| node.node)),
     }
     true
+}
+
+fn changes(cluster: &mut Cluster, at: WallTime, report: Report) {
+    if let Some(start) = cluster.private.changes.find_gap(&report, at) {
+        log_entries::gap(cluster, start, at, Missing::Changes);
+    }
+    cluster.event_log.add_changes(cluster.private.changes.apply(report, at));
 }
 
 fn raft_configuration(cluster: &mut Cluster, agent: AgentId, at: WallTime, configuration: RaftConfiguration) {
@@ -173,6 +185,7 @@ pub(super) fn identity(cluster: &mut Cluster, agent: AgentId, identity: Identity
         cluster.raft = Default::default();
         cluster.private.changes = Default::default();
         cluster.has_past_health = false;
+        cluster.gaps = Gaps::default();
         cluster.private.keys.forget_undo();
         cluster.last_seqs.clear();
         cluster.discovery = Default::default();
@@ -187,19 +200,21 @@ fn leader(cluster: &mut Cluster, agent: AgentId, at: WallTime, address: Option<S
     let known =
         cluster.agents.get(usize::from(agent.0)).and_then(|agent| agent.leader_view.as_ref()?.report.leader.clone());
     let leader = address.map(|address| leader_at(cluster, address));
+    let gap_start = cluster.gaps.end(Feed::Leader);
     if !leadership::named(cluster, agent, at, leader.clone()) {
         return;
     }
     let reporter = cluster.agent_node().to_owned();
     let name = |leader: LeaderInfo| cluster.raft.completed(leader).name().map(str::to_owned);
-    match (leader.and_then(name), known.and_then(name)) {
+    let entry = match (leader.and_then(name), known.and_then(name)) {
         // Log nothing if the same leader is named after a failed request. That was no loss of the leader, and followers
         // name a dead one for a while.
-        (Some(name), _) if had_failed && cluster.raft.elections.last_leader.as_ref() == Some(&name) => {}
-        (Some(name), _) => log_entries::raft(cluster, at, &reporter, Mark::Leader, t!("{name} leads now", name)),
-        (None, Some(name)) => log_entries::leader_lost(cluster, at, &reporter, &name, ""),
-        (None, None) => {}
-    }
+        (Some(name), _) if had_failed && cluster.raft.elections.last_leader.as_ref() == Some(&name) => return,
+        (Some(name), _) => log_entries::leads_now(at, &reporter, &name),
+        (None, Some(name)) => log_entries::leader_lost(at, &reporter, &name, ""),
+        (None, None) => return,
+    };
+    log_entries::push_raft(cluster, entry.polled(gap_start));
 }
 
 /// Sets the Raft peers from the plain address list of `/v1/status/peers`, while the Raft configuration cannot be read.
@@ -229,9 +244,11 @@ fn configure(cluster: &mut Cluster, at: WallTime, peers: Vec<Peer>) {
     if cluster.raft.is_other_cluster(&peers) {
         log_entries::other_cluster(cluster, at, &peers);
     }
+    let gap_start = cluster.gaps.end(Feed::RaftConfiguration);
     if cluster.raft.peers_known && cluster.raft.peers.iter().all(|peer| peer.id != peer.address) {
         let before = std::mem::take(&mut cluster.raft.peers);
         let reporter = cluster.agent_node().to_owned();
+        let entry = |mark, text| Entry::from(log_entries::raft_entry(at, &reporter, mark, text)).polled(gap_start);
         for peer in peers.iter().filter(|peer| !before.iter().any(|old| old.id == peer.id)) {
             let role = if peer.voter == Some(true) { "voter" } else { "learner" };
             let Peer { node, id, .. } = peer;
@@ -240,12 +257,12 @@ fn configure(cluster: &mut Cluster, at: WallTime, peers: Vec<Peer>) {
             } else {
                 t!("{node} is a {role} of the Raft configuration", node, role)
             };
-            log_entries::raft(cluster, at, &reporter, Mark::Good, text);
+            cluster.event_log.push(entry(Mark::Good, text));
         }
         let gone = |old: &&Peer| !peers.iter().any(|new| new.id == old.id || new.node == old.node);
         for peer in before.iter().filter(gone) {
             let text = t!("{node} left the Raft configuration", node = peer.node);
-            log_entries::raft(cluster, at, &reporter, Mark::Quiet, text);
+            cluster.event_log.push(entry(Mark::Quiet, text));
         }
         cluster.raft.peers = before;
     }
@@ -326,6 +343,7 @@ fn coordinates(cluster: &mut Cluster, rows: &[CoordinateEntry]) {
 
 fn take_members(cluster: &mut Cluster, at: WallTime, pool: Pool, members: Vec<AgentMember>) {
     let was_known = cluster.members.known && (pool == Pool::Lan || cluster.members.count(pool) > 0);
+    let poll = MemberPoll { at, pool, gap_start: cluster.gaps.end(Feed::Members(pool)) };
     cluster.members.begin_snapshot(Some(pool));
     for row in members {
         let Some(mut status) = serf_status(row.status) else { continue };
@@ -357,20 +375,20 @@ fn take_members(cluster: &mut Cluster, at: WallTime, pool: Pool, members: Vec<Ag
             tags: row.tags,
         };
         let before = known.map(|known| known.state.status);
-        if was_known && before != Some(status) {
-            let name = state.name.clone();
-            cluster.members.put(state, Some(at));
-            members::status_polled(cluster, at, pool, &name, before);
-        } else if was_known {
+        let name = state.name.clone();
+        if was_known && poll.gap_start.is_none() {
             cluster.members.put(state, Some(at));
         } else {
             cluster.members.put_found(state, at);
+        }
+        if was_known && before != Some(status) {
+            members::status_polled(cluster, poll, &name, before);
         }
     }
     let gone = cluster.members.end_snapshot();
     if was_known {
         for old in gone {
-            members::unlisted(cluster, at, &old);
+            members::unlisted(cluster, poll, &old);
         }
     }
 }
@@ -386,6 +404,9 @@ pub(crate) fn poll_failed(cluster: &mut Cluster, at: WallTime, source: Source, d
         // Votes may have changed since the configuration was last readable.
         cluster.raft.peers.iter_mut().for_each(|peer| peer.voter = None);
         cluster.raft.peers_known = true;
+    }
+    if source == Source::Checks && cluster.checks.known {
+        cluster.checks.gaps.begin(at);
     }
     if source == Source::Autopilot {
         clear_health(cluster);

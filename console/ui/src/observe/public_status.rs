@@ -163,9 +163,11 @@ pub(super) fn log_change(cluster: &mut Cluster, before: Option<&str>) {
     let leader = cluster.raft.leader_name().map(str::to_owned);
     match (leader.as_deref(), before) {
         (Some(name), _) if before != Some(name) => {
-            log_entries::raft(cluster, cluster.now, "console", Mark::Leader, t!("{name} leads now", name));
+            log_entries::push_raft(cluster, log_entries::leads_now(cluster.now, "console", name));
         }
-        (None, Some(name)) => log_entries::leader_lost(cluster, cluster.now, "console", name, ""),
+        (None, Some(name)) => {
+            log_entries::push_raft(cluster, log_entries::leader_lost(cluster.now, "console", name, ""))
+        }
         _ => {}
     }
 }

@@ -64,7 +64,7 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
         | Action::Columns
         | Action::Export => return change_list(model, action),
         Action::Copy(format) => return copy(model, format),
-        Action::Freeze if shown_log_mut(model).follow => shown_log_mut(model).freeze(),
+        Action::Freeze if shown_log_mut(model).is_following() => shown_log_mut(model).freeze(),
         Action::Freeze | Action::Follow => shown_log_mut(model).follow(),
         Action::Log => return node_log::open(model),
         Action::NextLevel => return events::kind::next_level(model),

@@ -47,19 +47,18 @@ pub(super) fn record(model: &mut Model, msg: Msg) {
         }
         msg => history.store(msg),
     };
-    let told = model.cluster.event_log.next_seq();
+    let next_entry = model.cluster.event_log.store().next_seq();
     let led = model.cluster.raft.leader_id().map(str::to_owned);
-    let repetition = last_repetition(model);
+    let is_earlier =
+        matches!(msg, Msg::Polled { polled: Polled::HealthChanges(_), .. }) && !model.cluster.has_past_health;
     let is_opening = model.cluster.is_loading_snapshot && model.cluster.raft.leader == Leader::Unknown;
     super::apply(model, msg);
-    let is_logged =
-        model.cluster.event_log.next_seq() > told || last_repetition(model).is_some_and(|it| Some(it) != repetition);
-    let newest = if is_logged { model.cluster.event_log.newest().next() } else { None };
+    let newest = model.cluster.event_log.store().last_added().filter(|entry| entry.seq >= next_entry && !is_earlier);
     let is_leader_change = !is_opening && model.cluster.raft.leader_id() != led.as_deref();
     // Debug lines are no steps of the history, since a HashiCorp agent logs one for each of its services at every sync.
     let newest = newest.filter(|entry| entry.level >= Level::Info || !entry.is_detail || entry.kind == Kind::Raft);
     let kind = newest.map(|entry| entry.kind).filter(|kind| !matches!(kind, Kind::Log | Kind::Console));
-    // Events of the opening snapshot happened before the console connected.
+    // Events of the opening snapshot, like the first changes of health, happened before the console connected.
     if !model.cluster.is_loading_snapshot && (kind.is_some() || is_leader_change) {
         history.store_step(Step { seq, at: model.cluster.now, kind: kind.unwrap_or(Kind::Raft), is_leader_change });
     }
@@ -72,20 +71,17 @@ fn copy_for_history(model: &mut Model) -> Model {
     let loaded = model.loaded_segment.take();
     let private = std::mem::take(&mut model.cluster.private);
     let activity = std::mem::take(&mut model.activity);
+    let event_rows = std::mem::take(&mut model.cluster.event_log.view.rows);
     let mut copy = model.clone();
+    model.cluster.event_log.view.rows = event_rows;
     model.past = past;
     model.loaded_segment = loaded;
     model.cluster.private = private;
     model.activity = activity;
     copy.cluster.resources.forget_confidential();
+    copy.cluster.event_log.view.invalidate();
     copy.place.trail.clear();
     copy
-}
-
-/// The time and the repetition count of the newest log entry. They reveal an event that happens again, such as a second
-/// failure, which takes no new position in the log.
-fn last_repetition(model: &Model) -> Option<(WallTime, u32)> {
-    model.cluster.event_log.newest().next().filter(|entry| !entry.is_detail).map(|entry| (entry.at, entry.times))
 }
 
 /// Reduces a polled list to the form that it has in the model, so that the history keeps no more of it than needed.

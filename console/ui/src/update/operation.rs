@@ -11,7 +11,7 @@ use shared_i18n::t;
 use shared_text::format;
 use shared_time::WallTime;
 
-use crate::cluster::event_log::{Kind, NewEntry};
+use crate::cluster::event_log::{Entry, Kind, NewEntry};
 use crate::messages::Effect;
 use crate::messages::change_request::Response;
 use crate::model::Model;
@@ -86,7 +86,10 @@ pub(super) fn answered(model: &mut Model, id: u64, at: WallTime, took_us: u64, r
     }
     let result = last_step(operation).filter(|_| operation.accepted.is_none());
     if let Response::Answered { status, .. } = response {
-        model.cluster.event_log.push_folded(entry(at, Mark::Quiet, format!("{line} → {status}, {took}")));
+        model
+            .cluster
+            .event_log
+            .push(Entry::from(entry(at, Mark::Quiet, format!("{line} → {status}, {took}"))).routine(true));
     }
     if let Some(result) = result {
         model.cluster.event_log.push(result);

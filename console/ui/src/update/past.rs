@@ -42,12 +42,16 @@ pub fn add_recorded_symptoms(model: &mut Model, recorded: Cluster) {
     model.cluster.network = recorded.network;
 }
 
+pub fn add_recorded_events(model: &mut Model, recorded: &Cluster) {
+    model.cluster.event_log.merge(&recorded.event_log);
+}
+
 /// Takes the events, the elections and the timeline of the servers from a recording.
 pub fn add_recorded_timeline(model: &mut Model, mut recorded: Cluster) {
     if model.cluster.now.micros_since(recorded.now) > u64::from(INTERVAL_S) * 2_000_000 {
         recorded.raft.timeline.record_unknown(recorded.now);
     }
-    model.cluster.event_log.merge(&recorded.event_log);
+    add_recorded_events(model, &recorded);
     model.cluster.raft.timeline = recorded.raft.timeline;
     model.cluster.raft.elections = recorded.raft.elections;
 }

@@ -33,6 +33,11 @@ pub fn begin_recording(model: &mut Model) {
     model.history = History::new(Retention::Steps);
 }
 
+/// Notes that the rows of Events are printed. From now on, only events that arrive later have rows.
+pub fn dismiss_events(model: &mut Model) {
+    model.cluster.event_log.view.dismiss();
+}
+
 /// Notes that a frame is being drawn. Any change from now on needs another one.
 pub fn begin_frame(model: &mut Model) {
     model.dirty = false;

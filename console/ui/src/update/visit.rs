@@ -37,7 +37,7 @@ pub fn leave(model: Model) -> Kept {
         run.state = TaskState::Ended { at: now, has_failed: true };
     }
     cluster.raft.connection_lost(now);
-    cluster.checks.gaps.begin(now);
+    cluster.begin_gap(now);
     cluster.doctor.is_running = false;
     cluster.private.keys.reading = None;
     cluster.private.keys.application = None;
@@ -64,5 +64,5 @@ pub fn resume(model: &mut Model, kept: Kept) -> Vec<Effect> {
         was_token_asked: new.was_token_asked,
         ..kept
     };
-    vec![Effect::LogLevel(model.cluster.event_log.level)]
+    vec![Effect::LogLevel(model.cluster.event_log.view.level)]
 }

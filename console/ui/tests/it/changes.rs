@@ -27,7 +27,11 @@ fn receive(scenario: &mut Scenario, ms: i64, polled: Polled) {
 }
 
 fn written(key: &str, ms: i64) -> Change {
-    Change::new(Object::key(key), Action::Written, 1, t(ms))
+    Change::new(Object::key(key), Action::Written, (ms + 100_000).cast_unsigned(), t(ms))
+}
+
+fn deploy_bot() -> Option<Arc<Author>> {
+    Some(Arc::new(Author { accessor_id: "a1".into(), description: "deploy bot".into() }))
 }
 
 fn with_changes() -> Scenario {
@@ -35,11 +39,10 @@ fn with_changes() -> Scenario {
     scenario.press(":");
     scenario.type_text("changes");
     scenario.press("enter");
-    let author = Some(Arc::new(Author { accessor_id: "a1".into(), description: "deploy bot".into() }));
     let changes = vec![
         Change::new(Object::on_node(Kind::Service, "srv-2", "web-1", "web"), Action::Created, 1, t(1_000)),
         Change::new(Object::of_acl(Kind::Token, "t1".into(), "intern"), Action::Deleted, 1, t(2_000)),
-        Change { count: 1_200, author, ..written("app/busy", 3_000) },
+        Change { count: 1_200, author: deploy_bot(), ..written("app/busy", 3_000) },
     ];
     receive(&mut scenario, 61_000, report(Origin::Servers { is_first: true }, changes));
     scenario
@@ -98,10 +101,10 @@ fn compared_changes_are_counted() {
     let mut scenario = fixture::three();
     scenario.press("5 H");
     let origin = || Origin::Comparison { unobserved: vec![Subject::Tokens] };
-    for ms in [61_000, 63_000] {
+    for ms in (61_000..).step_by(2_000).take(12) {
         receive(&mut scenario, ms, report(origin(), vec![written("app/busy", ms)]));
     }
-    check(&mut scenario, &["app/busy 2x", "keep no change history", "too large): tokens."], &[]);
+    check(&mut scenario, &["app/busy 12x", "keep no change history", "too large): tokens."], &[]);
     assert_eq!(rows_with(&scenario, "app/busy"), 1);
 }
 
@@ -126,7 +129,7 @@ fn the_timeline_begins_with_the_past_in_order_of_time() {
     let mut scenario = fixture::three();
     scenario.press("5");
     let changes = vec![health("srv-2", -35_000, "passing", "critical"), health("srv-2", -5_000, "critical", "passing")];
-    let history = || Polled::PastHealth(Some(HealthChanges { since: t(-3_600_000), changes: changes.clone() }));
+    let history = || Polled::HealthChanges(Some(HealthChanges { since: t(-3_600_000), changes: changes.clone() }));
     // A reconnection sends both lists again.
     for ms in [61_000, 62_000] {
         receive(&mut scenario, ms, history());
@@ -134,9 +137,9 @@ fn the_timeline_begins_with_the_past_in_order_of_time() {
         receive(&mut scenario, ms, report(Origin::Servers { is_first: true }, keys));
     }
     let expected =
-        ["key written: cause", "shop: passing to critical", "key written: cure", "shop: critical to passing"];
+        ["key written: cause", "shop (up): passing to critical", "key written: cure", "shop (up): critical to passing"];
     let mut rows = timeline(&scenario);
-    rows.retain(|row| row.starts_with("shop: ") || row.starts_with("key "));
+    rows.retain(|row| row.starts_with("shop (up): ") || row.starts_with("key "));
     assert_eq!(rows, expected);
     for (keys, shows_health) in [("H", false), ("esc", true), ("H 5", true)] {
         scenario.press(keys);
@@ -151,8 +154,8 @@ fn a_live_change_of_health_is_not_repeated_by_the_history_and_hides_none_of_anot
         scenario.polled(ms, Polled::Checks(vec![fixture::check("srv-2", "up", "shop", status, "")]));
     }
     let changes = ["srv-2", "srv-3"].map(|node| health(node, 61_900, "passing", "critical")).to_vec();
-    receive(&mut scenario, 62_100, Polled::PastHealth(Some(HealthChanges { since: t(-3_600_000), changes })));
-    assert_eq!(rows_with(&scenario, "shop: "), 2);
+    receive(&mut scenario, 62_100, Polled::HealthChanges(Some(HealthChanges { since: t(-3_600_000), changes })));
+    assert_eq!(rows_with(&scenario, "shop (up): "), 2);
 }
 
 #[test]
@@ -162,9 +165,9 @@ fn another_datacenter_has_its_own_past() {
         let identity = Identity { node: node.into(), datacenter: datacenter.into(), ..Identity::default() };
         receive(&mut scenario, 61_000, Polled::Identity(identity));
         let changes = vec![health(node, -35_000, "passing", "critical")];
-        receive(&mut scenario, 61_000, Polled::PastHealth(Some(HealthChanges { since: t(-3_600_000), changes })));
+        receive(&mut scenario, 61_000, Polled::HealthChanges(Some(HealthChanges { since: t(-3_600_000), changes })));
     }
-    assert_eq!(rows_with(&scenario, "shop: passing to critical"), 2);
+    assert_eq!(rows_with(&scenario, "shop (up): passing to critical"), 2);
 }
 
 #[test]
@@ -172,19 +175,17 @@ fn without_a_history_the_timeline_begins_with_the_present_failures() {
     let mut scenario = Scenario::new(&["127.0.0.1:8500"]);
     let checks = [("a", "critical"), ("b", "passing")].map(|(id, status)| fixture::check("n", id, id, status, "503"));
     scenario.polled(1_000, Polled::Checks(checks.to_vec()));
-    receive(&mut scenario, 1_100, Polled::PastHealth(None));
-    assert_eq!(timeline(&scenario), ["a: critical before the console connected: 503"]);
+    receive(&mut scenario, 1_100, Polled::HealthChanges(None));
+    assert_eq!(timeline(&scenario), ["a (a): critical before the console connected: 503"]);
 }
 
 #[test]
-fn a_burst_of_changes_is_folded_until_only_changes_are_shown() {
+fn each_of_many_changes_has_a_row() {
     let mut scenario = fixture::three();
     scenario.press("5");
-    let keys = (10..30).map(|number| written(&format!("app/{number}"), 61_000)).collect();
+    let keys = (10..22).map(|number| written(&format!("app/{number}"), 61_000)).collect();
     receive(&mut scenario, 62_000, report(Origin::Servers { is_first: true }, keys));
-    check(&mut scenario, &["app/10", "app/14 +15"], &["app/15"]);
-    scenario.press("H");
-    check(&mut scenario, &["app/29"], &["+15"]);
+    assert_eq!(words(&mut scenario).matches("key written: app/").count(), 12);
 }
 
 #[test]
@@ -193,19 +194,20 @@ fn a_busy_key_moves_no_row_of_a_frozen_timeline() {
     scenario.screen(80, 24);
     scenario.press("k");
     for count in 1_201..1_205 {
-        let again = Change { count, first_time: t(3_000), ..written("app/busy", 61_000 + count as i64) };
+        let again =
+            Change { count, first_time: t(3_000), author: deploy_bot(), ..written("app/busy", 61_000 + count as i64) };
         receive(&mut scenario, 63_000, report(Origin::Servers { is_first: false }, vec![again]));
         scenario.screen(80, 24);
     }
-    let log = &scenario.model.cluster.event_log;
+    let log = &scenario.model.cluster.event_log.view;
     assert_eq!(log.selected().map(|entry| &*entry.text), Some("token deleted: intern"));
-    assert_eq!((log.newer(), rows_with(&scenario, "app/busy")), (1, 2));
+    assert_eq!((log.newer(), rows_with(&scenario, "app/busy")), (1, 1));
+    assert_eq!(words(&mut scenario).matches("app/busy").count(), 2);
 }
 
 #[test]
 fn changes_are_not_recorded() {
     assert!(report(Origin::Servers { is_first: true }, Vec::new()).is_confidential());
-    assert!(Polled::PastHealth(None).is_confidential());
 }
 
 fn watched_log(scenario: &mut Scenario) -> Option<LogWatch> {
@@ -223,7 +225,7 @@ fn the_log_of_a_member_is_read_until_escape_returns() {
         watched_log(&mut scenario).map(|watch| (watch.agent.node, watch.level)),
         Some((node.clone(), Level::Debug))
     );
-    assert_eq!(scenario.model.cluster.event_log.level, Level::Info);
+    assert_eq!(scenario.model.cluster.event_log.view.level, Level::Info);
     for (node, text) in [(node.as_str(), "its line"), ("other", "late line")] {
         let report = LogReport::Lines(vec![format!("2026-11-21T02:00:00.000Z [WARN]  agent: {text}")]);
         update(&mut scenario.model, Msg::NodeLog { at: t(61_000), node: node.to_owned(), report });

@@ -163,7 +163,7 @@ fn long_lines_are_wrapped() {
     scenario.log_event(61_000, &text);
     scenario.press("5");
     assert_hides(&mut scenario, &["word word"]);
-    scenario.model.cluster.event_log.level = Level::Debug;
+    scenario.model.cluster.event_log.view.level = Level::Debug;
     scenario.model.cluster.event_log.apply_filters();
     assert_shows(&mut scenario, &["word word"]);
     assert_hides(&mut scenario, &["the end"]);

@@ -42,4 +42,5 @@ mod services;
 mod stable_views;
 mod terminal_sizes;
 mod text_fields;
+mod timeline;
 mod tour;

@@ -5,7 +5,8 @@ use shared_api::kv_history::Author;
 use shared_i18n::t;
 use shared_text::format;
 
-use crate::cluster::change_entry::{action_word, kind_word, label};
+use crate::cluster::event_log::change_entry::{action_word, label};
+use crate::cluster::event_log::object_word;
 use crate::messages::field::Field;
 use crate::messages::object::ObjectRef;
 use crate::model::Model;
@@ -37,7 +38,7 @@ fn link(model: &Model, Object { kind, id, name, node }: &Object) -> Option<Objec
 
 pub(crate) fn detail(model: &Model, change: &Change) -> Detail {
     let object = &*change.object;
-    let kind = kind_word(object.kind);
+    let kind = object_word(object.kind);
     let head = Field::new(kind, label(object)).linked(link(model, object));
     let mut detail = Detail::new(format!("{kind} {}", action_word(change)), vec![head]);
     match object.kind {

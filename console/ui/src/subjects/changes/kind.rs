@@ -3,7 +3,8 @@
 use shared_api::changes::{Change, ChangeKey};
 use shared_i18n::t;
 
-use crate::cluster::change_entry::{action_word, authors, kind_word, label};
+use crate::cluster::event_log::change_entry::{action_word, authors, label};
+use crate::cluster::event_log::object_word;
 use crate::messages::{KindId, Screen, Source};
 use crate::model::Model;
 use crate::model::kind::ObjectKind;
@@ -35,7 +36,7 @@ pub static CHANGES: ObjectKind = ObjectKind {
 
 /// The change on the selected row of Events, if that has the focus.
 pub(crate) fn selected(model: &Model) -> Option<&Change> {
-    model.cluster.event_log.selected().filter(|_| model.focused() == &EVENTS)?.change.as_deref()
+    model.cluster.event_log.view.selected().filter(|_| model.focused() == &EVENTS)?.change.as_deref()
 }
 
 /// The cells of a change in the table of changes.
@@ -51,7 +52,7 @@ impl Rows for ChangeRows {
 
     const COLUMNS: &'static [Column<Change>] = &[
         Column::<Change>::new("TIME", &["time"], (8, 12), |_, row| Value::Clock(row.time)).faint(),
-        Column::<Change>::new("KIND", &["kind"], (4, 7), |_, row| kind_word(row.object.kind).into()).searched(),
+        Column::<Change>::new("KIND", &["kind"], (4, 7), |_, row| object_word(row.object.kind).into()).searched(),
         Column::<Change>::new("NAME", &["name", "object"], (22, 22), |_, row| label(&row.object).into())
             .more(|row, test| test(&row.object.name) || test(&row.object.id))
             .strong()

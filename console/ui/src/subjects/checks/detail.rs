@@ -4,6 +4,7 @@ use shared_cluster::health::{Health, SERF_HEALTH, is_maintenance};
 use shared_cluster::wording;
 use shared_i18n::t;
 use shared_text::format;
+use shared_time::WallTime;
 
 use super::kind::CHECKS;
 use crate::messages::KindId;
@@ -117,11 +118,13 @@ fn status(model: &Model, node: &str, check: &InstanceCheck) -> Field {
     let known = model.cluster.checks.find(node, &check.id);
     let age = match known {
         // The check already had this status when the console first saw it, so its age is only a lower bound.
-        Some(Check { since: None, history, .. }) => t!("at least {age}", age = age_text(model, Some(history.start()))),
+        Some(Check { since: None, history, .. }) => {
+            t!("at least {age}", age = age_text(model, Some(history.latest().at)))
+        }
         known => age_text(model, known.and_then(|check| check.since)),
     };
-    let history =
-        cells(known.into_iter().map(|check| &check.history), &model.cluster.checks.gaps, model.cluster.now).to_vec();
+    let histories = Vec::from_iter(known.map(|check| &check.history));
+    let history = cells(&histories, WallTime::default(), &model.cluster.checks.gaps, model.cluster.now).to_vec();
     let status = t!("{status} for {age}   last 10m", status = check.status, age);
     Field { history, ..Field::new(t!("status"), status).marked(wording::check_mark(&check.id, check.health)) }
 }

@@ -80,7 +80,7 @@ impl Rows for CheckRows {
         .searched()
         .grows(),
         Column::<Check>::new("SINCE", &["since"], (0, 7), |model, row| {
-            Value::since(model, row.since, Some(row.history.start())).unwrap_or(Value::Empty)
+            Value::since(model, row.since, Some(row.history.latest().at)).unwrap_or(Value::Empty)
         })
         .right()
         .faint(),

@@ -1,6 +1,7 @@
 //! The definition of events. The log filters its entries as they arrive, so it implements [`List`] itself.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use shared_api::changes::Change;
 use shared_cluster::election::{Election, Outcome};
@@ -10,8 +11,7 @@ use shared_i18n::t;
 use shared_time::WallTime;
 
 use super::view;
-use crate::cluster;
-use crate::cluster::event_log::{Entry, EventLog, Kind, Kinds, level_word};
+use crate::cluster::event_log::{Entry, EventLog, EventView, Kind, Kinds, change_entry, level_word};
 use crate::messages::field::Field;
 use crate::messages::object::RowId;
 use crate::messages::{Effect, KindId, Motion, Screen};
@@ -24,7 +24,7 @@ use crate::model::kind::pane::PaneSpec;
 use crate::model::kind::verb::{ListVerb, PastRows};
 use crate::model::kind::{ObjectKind, Open};
 use crate::panes::navigation;
-use crate::subjects::changes::entry as change_entry;
+use crate::subjects::changes;
 use crate::subjects::changes::notes::notes;
 use crate::subjects::elections::kind::election_detail;
 use crate::table::list::SelectionMode;
@@ -39,23 +39,23 @@ const DAY: i64 = 86_400 * SECOND;
 pub static EVENTS: ObjectKind = ObjectKind {
     watch: |_, watch| watch.lists.push(KindId::Changes),
     list: Some(&EVENT_ROWS),
-    up: |model| model.cluster.event_log.leave_changes(),
+    up: |model| model.cluster.event_log.view.leave_changes(),
     detail,
     actions: &[KeySet::EventLog],
     open: Open::With(|model| {
         let log = shown_log_mut(model);
-        if log.follow && log.selected().is_some() {
+        if log.selected().is_some() {
             log.freeze();
         }
         navigation::open_detail(model)
     }),
     row: |model| {
         let row = shown_log(model).selected()?;
-        Some(vec![row.at.to_string(), row.node.to_string(), row.kind.word().to_owned(), text(row).into_owned()])
+        Some(vec![row.at.to_string(), row.node.to_string(), row.kind.word().to_owned(), row.text.to_string()])
     },
     verb: Some(ListVerb {
         missing_permission: |model| {
-            (model.cluster.is_refused() && model.cluster.event_log.is_empty()).then_some("agent:read")
+            (model.cluster.is_refused() && model.cluster.event_log.store().is_empty()).then_some("agent:read")
         },
         past: Some(PastRows::EventLog),
         ..ListVerb::new("events", "list the latest events")
@@ -65,7 +65,7 @@ pub static EVENTS: ObjectKind = ObjectKind {
         // The lines that hold no rows: the filter line, two borders, the header and the notes.
         overhead: |model, _| 4 + notes(model).len() as u16,
         opened: |model| {
-            model.cluster.event_log.leave_changes();
+            model.cluster.event_log.view.leave_changes();
         },
         has_filter_line: true,
         is_refreshed_while_hidden: true,
@@ -77,7 +77,7 @@ pub static EVENTS: ObjectKind = ObjectKind {
 /// Opens Events with only the changes.
 pub(crate) fn show_changes(model: &mut Model) {
     navigation::show_screen(model, Screen::Events);
-    let log = &mut model.cluster.event_log;
+    let log = &mut model.cluster.event_log.view;
     log.kinds = Kinds::Changes;
     log.invalidate();
 }
@@ -92,16 +92,28 @@ pub struct LogRows {
 pub static EVENT_ROWS: LogRows =
     LogRows { log: |model| &model.cluster.event_log, log_mut: |model| &mut model.cluster.event_log, columns: COLUMNS };
 
-/// The log that key presses act on: the node's log on the Log screen, and otherwise the event log.
-fn shown_log(model: &Model) -> &EventLog {
-    if model.place.screen == Screen::Log { &model.cluster.private.node_log.lines } else { &model.cluster.event_log }
+impl LogRows {
+    fn view<'a>(&self, model: &'a Model) -> &'a EventView {
+        &(self.log)(model).view
+    }
+
+    fn view_mut<'a>(&self, model: &'a mut Model) -> &'a mut EventView {
+        &mut (self.log_mut)(model).view
+    }
 }
 
-pub(crate) fn shown_log_mut(model: &mut Model) -> &mut EventLog {
+/// The view that key presses act on: the node's log on the Log screen, and otherwise the event log.
+fn shown_log(model: &Model) -> &EventView {
+    let cluster = &model.cluster;
+    if model.place.screen == Screen::Log { &cluster.private.node_log.lines.view } else { &cluster.event_log.view }
+}
+
+pub(crate) fn shown_log_mut(model: &mut Model) -> &mut EventView {
+    let cluster = &mut model.cluster;
     if model.place.screen == Screen::Log {
-        &mut model.cluster.private.node_log.lines
+        &mut cluster.private.node_log.lines.view
     } else {
-        &mut model.cluster.event_log
+        &mut cluster.event_log.view
     }
 }
 
@@ -110,16 +122,13 @@ pub(super) const TIME: Column<Entry> =
 pub(super) const LEVEL: Column<Entry> =
     Column::<Entry>::new("LEVEL", &["level"], (5, 5), |_, row| level_word(row.level).into());
 pub(super) const TEXT: Column<Entry> =
-    Column::<Entry>::new("WHAT", &["text", "what", "event"], (48, 48), |_, row| Value::Text(text(row)))
-        .searched()
-        .grows();
+    Column::<Entry>::new("WHAT", &["text", "what", "event"], (48, 48), |_, row| (&*row.text).into()).searched().grows();
 pub(super) const REPETITIONS: Column<Entry> =
-    Column::<Entry>::new("", &["times", "count"], (0, 6), |model, row| match row.times {
-        _ if row.followers > 0 && !model.cluster.event_log.shows_folded() => format!("+{}", row.followers).into(),
+    Column::<Entry>::new("", &["times", "count"], (0, 6), |_, row| match row.times {
         0 | 1 => Value::Empty,
         times => format!("{times}x").into(),
     })
-    .order(|_, row| u64::from(u32::MAX - row.times))
+    .order(|_, row| u64::MAX - row.times)
     .faint()
     .right();
 
@@ -135,25 +144,16 @@ const COLUMNS: &[Column<Entry>] = &[
     LEVEL.optional().rank(2),
     TEXT,
     REPETITIONS,
-    Column::<Entry>::new("AUTHOR", &["author"], (6, 28), |_, row| of_change(row, cluster::change_entry::authors))
-        .optional(),
+    Column::<Entry>::new("AUTHOR", &["author"], (6, 28), |_, row| of_change(row, change_entry::authors)).optional(),
     Column::<Entry>::new("ACTION", &["action"], (7, 12), |_, row| {
-        of_change(row, |change| Some(cluster::change_entry::action_word(change).to_owned()))
+        of_change(row, |change| Some(change_entry::action_word(change).to_owned()))
     })
     .optional(),
     Column::<Entry>::new("NAME", &["name", "object", "id"], (8, 36), |_, row| {
-        of_change(row, |change| Some(cluster::change_entry::label(&change.object)))
+        of_change(row, |change| Some(change_entry::label(&change.object)))
     })
     .optional(),
 ];
-
-/// The text of an entry, with the author of its change unless the entry is from that author.
-fn text(entry: &Entry) -> Cow<'_, str> {
-    match cluster::change_entry::unnamed_author(entry) {
-        Some(author) => t!("{text}, by {author}", text = entry.text, author).into(),
-        None => Cow::Borrowed(&entry.text),
-    }
-}
 
 fn of_change(entry: &Entry, value: fn(&Change) -> Option<String>) -> Value<'_> {
     entry.change.as_deref().and_then(value).map_or(Value::Empty, Value::from)
@@ -170,25 +170,25 @@ pub fn kind_word(entry: &Entry) -> &'static str {
 
 impl List for LogRows {
     fn settings<'a>(&self, model: &'a Model) -> &'a TableSettings {
-        &(self.log)(model).settings
+        &self.view(model).settings
     }
 
     fn change<'a>(&self, model: &'a mut Model) -> &'a mut TableSettings {
-        (self.log_mut)(model).invalidate();
-        &mut (self.log_mut)(model).settings
+        self.view_mut(model).invalidate();
+        &mut self.view_mut(model).settings
     }
 
     fn len(&self, model: &Model) -> usize {
-        (self.log)(model).shown()
+        self.view(model).shown()
     }
 
     fn total(&self, model: &Model) -> usize {
-        (self.log)(model).len()
+        (self.log)(model).store().len()
     }
 
     fn position(&self, model: &Model) -> (usize, Option<usize>) {
-        let log = (self.log)(model);
-        (log.list.top, (!log.follow).then_some(log.list.at))
+        let log = self.view(model);
+        (log.list.top, (!log.is_following()).then_some(log.list.at))
     }
 
     fn headings(&self) -> Vec<&'static Heading> {
@@ -200,15 +200,15 @@ impl List for LogRows {
     }
 
     fn value<'a>(&self, model: &'a Model, at: usize, column: usize) -> Value<'a> {
-        (self.log)(model).shown_at(at).map_or(Value::Empty, |row| (self.columns[column].value)(model, row))
+        self.view(model).shown_at(at).map_or(Value::Empty, |row| (self.columns[column].value)(model, row))
     }
 
     fn cell_mark(&self, model: &Model, at: usize, column: usize) -> Option<Mark> {
-        self.columns[column].mark?(model, (self.log)(model).shown_at(at)?)
+        self.columns[column].mark?(model, self.view(model).shown_at(at)?)
     }
 
     fn row_mark(&self, model: &Model, at: usize) -> Option<Mark> {
-        Some((self.log)(model).shown_at(at)?.mark)
+        Some(self.view(model).shown_at(at)?.mark)
     }
 
     fn rank(&self, _: &Model, column: usize) -> u8 {
@@ -220,40 +220,38 @@ impl List for LogRows {
     }
 
     fn refresh(&self, model: &mut Model, page: usize, _: SelectionMode) {
-        if (self.log_mut)(model).is_outdated() {
+        if self.view_mut(model).is_outdated() {
             let time = self.sought_time(model);
-            (self.log_mut)(model).settings.filter.keeps_rows |= time.is_some();
+            self.view_mut(model).settings.filter.keeps_rows |= time.is_some();
             (self.log_mut)(model).apply_filters();
             if let Some(time) = time {
-                (self.log_mut)(model).go_to(time);
+                self.view_mut(model).go_to(time);
             }
             let order = sorted(model, self);
-            (self.log_mut)(model).show_sorted(order);
+            self.view_mut(model).show_sorted(order);
         }
         (self.log_mut)(model).refresh(page);
     }
 
     fn go(&self, model: &mut Model, motion: Motion) {
-        (self.log_mut)(model).go(motion);
+        self.view_mut(model).go(motion);
     }
 
     fn matches(&self, model: &Model, at: usize) -> bool {
-        (self.log)(model).shown_at(at).is_some_and(|entry| (self.log)(model).is_match(entry))
+        self.view(model).shown_at(at).is_some_and(|entry| self.view(model).is_match(entry))
     }
 
     fn select(&self, model: &mut Model, at: usize) {
-        (self.log_mut)(model).select(at);
+        self.view_mut(model).select(at);
     }
 
     fn selected_id(&self, model: &Model) -> Option<RowId> {
-        (self.log)(model).list.selected.map(RowId::new)
+        self.view(model).list.selected.map(RowId::new)
     }
 
     fn select_id(&self, model: &mut Model, id: &RowId) {
-        if (self.log_mut)(model).follow {
-            (self.log_mut)(model).freeze();
-        }
-        (self.log_mut)(model).list.selected = id.key();
+        self.view_mut(model).freeze();
+        self.view_mut(model).list.selected = id.key();
     }
 
     /// Copies nothing, because each moment of the history shows the end of its own log.
@@ -268,18 +266,16 @@ impl List for LogRows {
     }
 }
 
-/// Positions of the entries in the chosen order, if that is not the order of time.
-fn sorted(model: &Model, rows: &LogRows) -> Option<Vec<u64>> {
+/// The rows in the chosen order, if that is not the order of time.
+fn sorted(model: &Model, rows: &LogRows) -> Option<Vec<Arc<Entry>>> {
     let TableSettings { sort, reversed, .. } = rows.settings(model);
-    let entries = (rows.log)(model).admitted();
+    let entries = rows.view(model).by_time();
     let Some(column) = sort.and_then(|column| rows.columns.get(column)) else {
-        let mut order: Vec<u64> = entries.map(|entry| entry.seq).collect();
-        order.reverse();
-        return reversed.then_some(order);
+        return reversed.then(|| entries.rev().cloned().collect());
     };
-    let mut keyed: Vec<(SortKey<'_>, u64)> = entries.map(|entry| (column.sort_key(model, entry), entry.seq)).collect();
+    let mut keyed: Vec<(SortKey<'_>, _)> = entries.map(|entry| (column.sort_key(model, entry), entry)).collect();
     keyed.sort_by(|(a, _), (b, _)| a.compare(b, *reversed));
-    Some(keyed.into_iter().map(|(_, seq)| seq).collect())
+    Some(keyed.into_iter().map(|(_, entry)| Arc::clone(entry)).collect())
 }
 
 /// The time that the text of the filter names: `02:25`, `02:25:10`, or `5m` for five minutes ago.
@@ -306,14 +302,8 @@ fn parse_time(text: &str, now: WallTime, utc_offset_s: i32) -> Option<WallTime> 
 
 fn detail(model: &Model) -> Option<Detail> {
     let entry = shown_log(model).selected()?;
-    let followers = shown_log(model).followers(entry).map(|follower| Field::new("", &*follower.text));
     if let Some(change) = &entry.change {
-        let mut detail = change_entry::detail(model, change);
-        if entry.followers > 0 {
-            detail.begin_section();
-            detail.extend(followers);
-        }
-        return Some(detail);
+        return Some(changes::entry::detail(model, change));
     }
     let is_row_of = |election: &&Election| {
         let mark = if election.outcome == Outcome::Won { Mark::Leader } else { Mark::Candidate };
@@ -324,19 +314,17 @@ fn detail(model: &Model) -> Option<Detail> {
     if let Some(found) = elections.min_by_key(|election| election.at.micros().abs_diff(entry.at.micros())) {
         return Some(election_detail(model, found));
     }
-    let fields = vec![
-        Field::new(t!("time"), entry.at.to_string()),
-        Field::new(t!("from"), &*entry.node),
-        Field::new(t!("kind"), entry.kind.word()),
-        Field::new(t!("level"), format!("{:?}", entry.level).to_lowercase()),
-    ];
-    let mut detail = Detail::new(t!("Event"), fields);
+    let time = Field::new(if entry.not_before.is_some() { t!("first seen") } else { t!("time") }, entry.at.to_string());
+    let mut detail = Detail::new(t!("Event"), vec![time]);
+    detail.extend(entry.not_before.map(|at| Field::new(t!("not before"), at.to_string())));
+    detail.push(Field::new(t!("from"), &*entry.node));
+    detail.push(Field::new(t!("kind"), entry.kind.word()));
+    detail.push(Field::new(t!("level"), level_word(entry.level)));
     if entry.times > 1 {
         detail.push(Field::new(t!("repeated"), t!("{times} times", times = entry.times)));
     }
     detail.begin_section();
     detail.push(Field::new(t!("text"), &*entry.text));
-    detail.extend(followers);
     Some(detail)
 }
 
@@ -350,8 +338,7 @@ pub(crate) fn next_level(model: &mut Model) -> Vec<Effect> {
         Level::Error => Level::Warn,
         Level::Warn => Level::Info,
     };
-    log.level = level;
-    log.apply_filters();
+    log.set_level(level);
     // The log of a node needs no effect, because its level is part of its watch.
     if model.place.screen == Screen::Log { Vec::new() } else { vec![Effect::LogLevel(level)] }
 }

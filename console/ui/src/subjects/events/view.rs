@@ -8,7 +8,7 @@ use shared_i18n::t;
 use shared_text::format;
 
 use super::kind::{EVENTS, kind_word};
-use crate::cluster::event_log::{ENTRIES_MAX, Entry, EventLog, Kind, Kinds, level_word};
+use crate::cluster::event_log::{ENTRIES_MAX, Entry, EventView, Kind, Kinds, level_word};
 use crate::messages::connection::AgentKind;
 use crate::model::pane_layout::Layout;
 use crate::model::scene::Scene;
@@ -23,31 +23,31 @@ use crate::widget::{Piece, labels, line, piece, row};
 pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
     let theme = scene.theme;
-    let event_log = &model.cluster.event_log;
-    filter_line::draw(scene, row(area, 0), buf, &EVENTS, &follow_state(scene, event_log));
+    let store = model.cluster.event_log.store();
+    let view = &model.cluster.event_log.view;
+    filter_line::draw(scene, row(area, 0), buf, &EVENTS, &follow_state(scene, view));
     let area = draw_notes(scene, notes(model), area, buf);
     let focused = scene.focused(&EVENTS);
     let text = theme.part(Part::Text);
-    let counts = t!("{count} kept, limit {most}", count = count(event_log.len()), most = count(ENTRIES_MAX));
+    let counts = t!("{count} kept, limit {most}", count = count(store.len()), most = count(ENTRIES_MAX));
     let mut title = vec![
         piece(t!("Events"), theme.part(Part::Strong)),
         piece(format!("   {counts}"), text),
-        piece(format!("   {}", t!("level {level}+", level = level_word(event_log.level))), text),
-        piece(kinds_words(event_log.kinds), text),
+        piece(format!("   {}", t!("level {level}+", level = level_word(view.level))), text),
+        piece(kinds_words(view.kinds), text),
     ];
-    if let Some(since) = model.cluster.private.changes.since().filter(|_| event_log.kinds == Kinds::Changes) {
+    if let Some(since) = model.cluster.private.changes.since().filter(|_| view.kinds == Kinds::Changes) {
         let time = format::clock(since, model.setup.utc_offset_s);
         title.push(piece(format!(" {}", t!("since {time}", time)), text));
     }
     title.extend(list::order(scene, &EVENTS));
     let inner = Panel { title, note: Vec::new(), hint: "", focused }.draw(theme, area, buf);
-    if event_log.shown() == 0 {
-        let is_unfiltered =
-            event_log.level <= Level::Info && event_log.kinds == Kinds::All && !event_log.settings.filter.is_active();
-        let words = if event_log.is_empty() || is_unfiltered {
+    if view.shown() == 0 {
+        let is_unfiltered = view.level <= Level::Info && view.kinds == Kinds::All && !view.settings.filter.is_active();
+        let words = if store.is_empty() || is_unfiltered {
             nothing_yet(scene)
         } else {
-            let count = count(event_log.len());
+            let count = count(store.len());
             t!("none of the {count} events matches the level, kinds and filter", count)
         };
         return placeholder::draw(scene, inner, &words, buf);
@@ -76,22 +76,12 @@ fn cell<'a>(scene: Scene<'a>, entry: &'a Entry, column: usize, wide: bool) -> Ce
             Cell::new(name, theme.part(Part::Strong))
         }
         2 => Cell::new(kind_word(entry), theme.mark(entry.mark)),
-        3 => Cell::new(short_names::without_domain(model, &*entry.text, scene.ellipsis()), theme.part(Part::Text)),
-        _ => Cell::new(repetitions(entry), theme.part(Part::Faint)),
+        _ => Cell::new(short_names::without_domain(model, &*entry.text, scene.ellipsis()), theme.part(Part::Text)),
     }
 }
 
 fn node_width_max(wide: bool) -> u16 {
     if wide { 24 } else { 13 }
-}
-
-/// `+19` for the first entry of a burst, or `3x` for a repeated one.
-fn repetitions(entry: &Entry) -> String {
-    match (entry.followers, entry.times) {
-        (0, 0 | 1) => String::new(),
-        (0, times) => format!("{times}x"),
-        (followers, _) => format!("+{followers}"),
-    }
 }
 
 fn nothing_yet(scene: Scene<'_>) -> String {
@@ -103,15 +93,6 @@ fn nothing_yet(scene: Scene<'_>) -> String {
     } else {
         t!("no events yet").to_owned()
     }
-}
-
-/// The width of the column with the repetition counts. It is 0 if no visible entry was repeated.
-fn repetitions_width(visible: &[&Entry]) -> u16 {
-    labels::column_width(
-        visible.iter().map(|entry| repetitions(entry)).collect::<Vec<_>>().iter().map(String::as_str),
-        0,
-        6,
-    )
 }
 
 pub(super) fn kinds_words(kinds: Kinds) -> String {
@@ -126,15 +107,15 @@ fn count(n: usize) -> String {
 }
 
 /// The state of the log for its title: `following`, or `frozen, 12 newer  f follows`.
-pub(super) fn follow_state(scene: Scene<'_>, event_log: &EventLog) -> Vec<Piece<'static>> {
+pub(super) fn follow_state(scene: Scene<'_>, view: &EventView) -> Vec<Piece<'static>> {
     let theme = scene.theme;
-    if event_log.follow {
+    if view.is_following() {
         return vec![
             piece(theme.glyph(Mark::Good), theme.mark(Mark::Good)),
             piece(format!(" {}", t!("following")), theme.part(Part::Text)),
         ];
     }
-    let frozen = t!("frozen, {newer} newer", newer = count(event_log.newer()));
+    let frozen = t!("frozen, {newer} newer", newer = count(view.newer()));
     let mut pieces = vec![
         piece(theme.glyph(Mark::Warning), theme.mark(Mark::Warning)),
         piece(format!(" {frozen}  "), theme.part(Part::Text)),
@@ -175,7 +156,6 @@ pub(crate) fn recent(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         Column::new("", labels::column_width(nodes.iter().map(AsRef::as_ref), 6, node_width_max(wide))),
         Column::new("", 7).rank(if wide { 1 } else { 9 }),
         Column::new("", 20).grows(),
-        Column::new("", repetitions_width(&visible)).right(),
     ];
     let columns = if wide { columns.to_vec() } else { [&columns[..2], &columns[3..]].concat() };
     let table = Table { theme, columns: &columns, marked: true, focused };

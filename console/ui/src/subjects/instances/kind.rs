@@ -12,7 +12,7 @@ use shared_events::{MemberStatus, Pool};
 use shared_i18n::t;
 
 use super::detail;
-use crate::messages::check_history::{CELLS, cells};
+use crate::messages::check_history::CELLS;
 use crate::messages::connection::{AgentKind, Listing};
 use crate::messages::instance::{Instance, InstanceKey};
 use crate::messages::json_request::JsonRequest;
@@ -151,10 +151,7 @@ impl Rows for InstanceRows {
         .right()
         .rank(3),
         Column::<Instance>::new("LAST 10m", &["history"], (CELLS as u16, CELLS as u16), |model, row| {
-            let histories = row.checks.iter().filter_map(|check| model.cluster.checks.find(&row.node, &check.id));
-            Value::History(
-                cells(histories.map(|check| &check.history), &model.cluster.checks.gaps, model.cluster.now).to_vec(),
-            )
+            Value::History(row.history(&model.cluster.checks, model.cluster.now).to_vec())
         })
         .rank(5),
         Column::<Instance>::new("TAGS", &["tags", "tag"], (6, 24), |_, row| Value::Texts(&row.tags))

@@ -82,7 +82,7 @@ impl Rows for AttentionRows {
         Column::<Concern>::new("PARTS", &["parts"], (0, 5), |_, row| match row.parts.len() {
             // Show no count for a single part, which is mostly the check that the row already quotes.
             0 | 1 => Value::Empty,
-            count => format!("+{count}").into(),
+            count => format!("({count})").into(),
         })
         .order(|_, row| u64::MAX - row.parts.len() as u64)
         .right(),
@@ -166,7 +166,7 @@ fn known_since(model: &Model, problem: &Concern) -> Option<WallTime> {
         let member = model.cluster.members.find(Pool::Lan, problem.member.as_ref()?)?;
         if problem.what == status_word(member.state.status) { member.known_since } else { None }
     };
-    checks.map(|check| check.history.start()).min().or_else(of_member)
+    checks.map(|check| check.history.latest().at).min().or_else(of_member)
 }
 
 pub(crate) fn heights(model: &Model) -> pane_layout::Overview {

@@ -58,10 +58,10 @@ pub(crate) fn open(model: &mut Model) -> Vec<Effect> {
 fn set_scope(model: &mut Model, node: &str) {
     let before = std::mem::take(&mut model.cluster.private.node_log);
     let log = &mut model.cluster.private.node_log;
-    log.lines.settings = before.lines.settings;
-    log.lines.settings.filter.wipe();
-    log.lines.follow();
-    log.lines.utc_offset_s = model.setup.utc_offset_s;
+    log.lines.view.settings = before.lines.view.settings;
+    log.lines.view.settings.filter.wipe();
+    log.lines.view.follow();
+    log.lines.view.utc_offset_s = model.setup.utc_offset_s;
     node.clone_into(&mut log.node);
 }
 
@@ -69,7 +69,7 @@ fn wanted(model: &Model) -> Option<LogWatch> {
     let log = &model.cluster.private.node_log;
     (!log.node.is_empty()).then(|| LogWatch {
         agent: NodeAgent::of(model, &log.node, Purpose::Read),
-        level: log.lines.level.min(Level::Info),
+        level: log.lines.view.level.min(Level::Info),
         retries: log.retries,
     })
 }
@@ -77,6 +77,6 @@ fn wanted(model: &Model) -> Option<LogWatch> {
 /// Whether the Log screen shows this offer among its notes, because a popup would cover the last lines of a node that
 /// has just failed.
 pub(crate) fn has_note_for(model: &Model, offer: &Offer) -> bool {
-    let has_lines = !model.cluster.private.node_log.lines.is_empty();
+    let has_lines = !model.cluster.private.node_log.lines.store().is_empty();
     model.place.screen == Screen::Log && (has_lines || *offer != Offer::Consent)
 }

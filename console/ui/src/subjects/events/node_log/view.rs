@@ -27,21 +27,21 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let Scene { model, theme, .. } = scene;
     let log = &model.cluster.private.node_log;
     let address = if let Link::Open { address } = &log.link { Some(address.as_str()) } else { None };
-    let state = address.map(|_| follow_state(scene, &log.lines)).unwrap_or_default();
+    let state = address.map(|_| follow_state(scene, &log.lines.view)).unwrap_or_default();
     filter_line::draw(scene, row(area, 0), buf, &NODE_LOG, &state);
     let panel = draw_notes(scene, notes(model), area, buf);
-    let level = t!("level {level}+", level = level_word(log.lines.level));
+    let level = t!("level {level}+", level = level_word(log.lines.view.level));
     let mut title = vec![
         piece(t!("Log of {node}", node = log.node), theme.part(Part::Strong)),
-        piece(format!("   {level}{}", kinds_words(log.lines.kinds)), theme.part(Part::Text)),
+        piece(format!("   {level}{}", kinds_words(log.lines.view.kinds)), theme.part(Part::Text)),
     ];
     title.extend(list::order(scene, &NODE_LOG));
     let hint = address.unwrap_or_default();
     let inner = Panel { title, note: Vec::new(), hint, focused: scene.focused(&NODE_LOG) }.draw(theme, panel, buf);
     let text = match log.link {
-        _ if log.lines.shown() > 0 => return list::draw(scene, &NODE_LOG, inner, buf),
+        _ if log.lines.view.shown() > 0 => return list::draw(scene, &NODE_LOG, inner, buf),
         _ if model.playhead.is_some() => t!("not in the history: \\ returns to the present"),
-        _ if !log.lines.is_empty() => t!("no row matches the filter"),
+        _ if !log.lines.store().is_empty() => t!("no row matches the filter"),
         Link::Connecting => t!("connecting"),
         Link::Open { .. } => t!("no new line yet; l shows more levels"),
         Link::Failed(_) => t!("the agent of this node is unreachable"),

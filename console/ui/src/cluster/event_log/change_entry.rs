@@ -9,34 +9,40 @@ use shared_cluster::mark::Mark;
 use shared_events::Level;
 use shared_i18n::t;
 
-use super::event_log::{self as events, Entry, NewEntry};
+use super::entry::{Clock, Entry, NewEntry, Subject, Topic};
+use super::kind::{self as events, object_word};
 
 /// The entry of a change. It is from the object's node, or from the author if the object has no node.
-pub(crate) fn of(change: &Change) -> Entry {
+pub(super) fn of(change: &Change) -> Entry {
     let object = &*change.object;
-    let node = if object.node.is_empty() { authors(change).unwrap_or_default() } else { object.node.clone() };
+    let (node, text) = match authors(change) {
+        author if object.node.is_empty() => (author.unwrap_or_default(), text(change)),
+        Some(author) => (object.node.clone(), t!("{text}, by {author}", text = text(change), author)),
+        None => (object.node.clone(), text(change)),
+    };
     let loss = if is_of_maintenance(object) { Action::Created } else { Action::Deleted };
     let mark = if change.action == loss { Mark::Warning } else { Mark::Good };
     let kind = events::Kind::Change(object.kind);
-    let new = NewEntry { at: change.time, node, kind, level: Level::Info, mark, text: text(change) };
-    let times = u32::try_from(change.count).unwrap_or(u32::MAX);
-    Entry { times, change: Some(Arc::new(change.clone())), ..new.into() }
+    let new = NewEntry { at: change.time, node, kind, level: Level::Info, mark, text };
+    let topic = match object.kind {
+        Kind::Service => Topic::Instance { is_removed: change.action == Action::Deleted },
+        kind => Topic::Change(kind, action_word(change)),
+    };
+    // A token has the index of the list in which the console has found it, which differs at each connection.
+    let is_dated_by_list = object.kind == Kind::Token && change.action == Action::Created;
+    let clock = Clock::Servers(if is_dated_by_list { 0 } else { change.index });
+    let entry = new.about(Subject::new(topic, &object.node, &object.id), clock).detail();
+    Entry { times: change.count, change: Some(Arc::new(change.clone())), ..entry }
 }
 
-/// The order of entries with the same time: a node comes before its services, and these before their checks.
-pub(crate) fn order(entry: &Entry) -> impl Ord {
-    entry.change.as_ref().map(|change| (change.index, change.object.kind, &change.object.id, &change.object.node))
+/// The order of changes. Within one command, a node comes before its services, and these before their checks.
+pub(super) fn order(change: &Change) -> impl Ord {
+    (change.time, change.index, change.object.kind, &change.object.id, &change.object.node)
 }
 
-/// The author of a change in the catalog, whose entry is from its node.
-pub(crate) fn unnamed_author(entry: &Entry) -> Option<String> {
-    entry.change.as_deref().filter(|change| !change.object.node.is_empty()).and_then(authors)
-}
-
-/// The registration of a service has the same text as its event from an agent, so that the log can tell them to be one.
 fn text(change: &Change) -> String {
     let object = &*change.object;
-    let kind = kind_word(object.kind);
+    let kind = object_word(object.kind);
     let name = match object {
         Object { name, id, .. } if name.is_empty() || name == id => id.clone(),
         Object { kind: Kind::Service | Kind::Check, name, id, .. } => format!("{name} ({id})"),
@@ -67,18 +73,6 @@ pub(crate) fn has(change: &Change, field: &str, test: &dyn Fn(&str) -> bool) -> 
         "action" => test(action_word(change)),
         "author" => change.authors().any(|author| test(&author.description) || test(&author.accessor_id)),
         _ => false,
-    }
-}
-
-pub(crate) fn kind_word(kind: Kind) -> &'static str {
-    match kind {
-        Kind::Node => "node",
-        Kind::Service => "service",
-        Kind::Check => "check",
-        Kind::Key => "key",
-        Kind::Token => "token",
-        Kind::Policy => "policy",
-        Kind::Role => "role",
     }
 }
 
