@@ -65,7 +65,8 @@ impl Subject {
     /// Whether the subject is a service that is missing from this agent's catalog.
     pub(crate) fn is_removed_service(&self, agent: AgentId, catalog: &BTreeMap<String, Vec<String>>) -> bool {
         let is_removed = match self {
-            Self::Endpoint(_, Source::Instances, service) => !catalog.contains_key(service),
+            // The response about all services has no name.
+            Self::Endpoint(_, Source::Instances, service) => !service.is_empty() && !catalog.contains_key(service),
             Self::Filtered(_, list) => list.is_of_removed_service(catalog),
             _ => false,
         };

@@ -73,7 +73,8 @@ fn scripts_are_told_of_hidden_rows() {
         ("members", "/v1/agent/members", true),
         ("members", "/v1/catalog/services", false),
         ("services", "/v1/catalog/services", true),
-        ("services", "/v1/health/service/web", true),
+        ("services", "/v1/internal/ui/nodes", true),
+        ("instances", "/v1/internal/ui/nodes", true),
         ("services", "/v1/agent/members", false),
     ] {
         let fake = FakeAgent::new(move |request| filtering(request, path));

@@ -28,12 +28,8 @@ fn ids(msg: &Msg, of: &str) -> Option<Vec<String>> {
     }
 }
 
-fn selecting(service: &str, counted: &[&str]) -> CatalogWatch {
-    CatalogWatch {
-        service: Some(service.to_owned()),
-        counted: counted.iter().map(|name| (*name).to_owned()).collect(),
-        ..CatalogWatch::default()
-    }
+fn selecting(service: &str) -> CatalogWatch {
+    CatalogWatch { service: Some(service.to_owned()), ..CatalogWatch::default() }
 }
 
 /// A JSON reply like that of [`json`], with the given index.
@@ -54,7 +50,7 @@ fn selected_service_is_watched_and_others_are_counted() {
             }
             "/v1/health/service/web" if request.target.contains("index=") => Reply::Silence,
             "/v1/health/service/web" => json(&format!("[{}]", entry("web-1"))),
-            "/v1/health/service/db" => json("null"),
+            "/v1/internal/ui/nodes" => json(r#"[{"Node":"n1","Services":[{"ID":"db-1","Service":"db"}]}]"#),
             _ => status(404, ""),
         });
         let mut client = TestClient::new(&[&fake.address]);
@@ -63,11 +59,17 @@ fn selected_service_is_watched_and_others_are_counted() {
             _ => None,
         };
         assert_eq!(client.wait_for("the service names", names).await, ["db", "web"]);
-        client.client.perform(Effect::Watch(selecting("web", &[])));
+        client.client.perform(Effect::Watch(selecting("web")));
         assert_eq!(client.wait_for("the first instances of web", |msg| ids(msg, "web")).await, ["web-1"]);
         assert_eq!(client.wait_for("the changed instances of web", |msg| ids(msg, "web")).await, ["web-1", "web-2"]);
-        client.client.perform(Effect::Watch(selecting("web", &["db"])));
-        assert_eq!(client.wait_for("the instances of db", |msg| ids(msg, "db")).await, [""; 0]);
+        let of_db = |msg: &Msg| match msg {
+            Msg::Polled { polled: Polled::AllInstances(all), .. } => Some(all["db"][0].id.clone()),
+            _ => None,
+        };
+        for revision in 1..3 {
+            client.client.perform(Effect::Watch(CatalogWatch { all_instances: Some(revision), ..selecting("web") }));
+            assert_eq!(client.wait_for("the instances of db", of_db).await, "db-1");
+        }
     });
 }
 
@@ -83,13 +85,13 @@ fn forbidden_service_does_not_block_the_next_one() {
             _ => status(404, ""),
         });
         let mut client = TestClient::new(&[&fake.address]);
-        client.client.perform(Effect::Watch(selecting("secret", &[])));
+        client.client.perform(Effect::Watch(selecting("secret")));
         let denied = |msg: &Msg| match msg {
             Msg::PollFailed { source: Source::Instances, error, .. } => Some(*error),
             _ => None,
         };
         assert_eq!(client.wait_for("the denied request", denied).await, PollError::Forbidden);
-        client.client.perform(Effect::Watch(selecting("web", &[])));
+        client.client.perform(Effect::Watch(selecting("web")));
         assert_eq!(client.wait_for("web", |msg| ids(msg, "web")).await, ["web-1"]);
     });
 }

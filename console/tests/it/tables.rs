@@ -1,9 +1,11 @@
 //! The lists of the screens for scripts: output and exit codes of the program, with agents that answer as scripted.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use agent_simulator::simulate;
 use serde_json::{Value, json};
 
-use crate::fake_agent::{FakeAgent, PAST_EVENTS, Reply, Request, event, hashicorp, json as reply};
+use crate::fake_agent::{FakeAgent, PAST_EVENTS, Reply, Request, event, hashicorp, json as reply, status};
 use crate::pty::run_without_terminal;
 
 const IDS: [&str; 3] = ["id-1", "id-2", "id-3"];
@@ -39,6 +41,10 @@ pub(crate) fn cluster(request: &Request) -> Reply {
             "Checks": [checks[at]],
         })
     };
+    let node = |at: usize| {
+        let instance = instance(at);
+        json!({"Node": instance["Node"]["Node"], "Services": [instance["Service"]], "Checks": instance["Checks"]})
+    };
     let body = match request.path() {
         "/v1/agent/members" if request.target.contains("wan") => json!([]),
         "/v1/agent/members" => json!([member(0), member(1), member(2)]),
@@ -47,6 +53,7 @@ pub(crate) fn cluster(request: &Request) -> Reply {
         "/v1/health/state/any" => json!(checks),
         "/v1/catalog/services" => json!({"web": ["v1"]}),
         "/v1/health/service/web" => json!([instance(0), instance(1)]),
+        "/v1/internal/ui/nodes" => json!([node(0), node(1)]),
         "/v1/coordinate/nodes" => json!([]),
         _ => return hashicorp(request),
     };
@@ -97,6 +104,51 @@ fn services_exit_with_2_when_an_instance_is_critical() {
         "service": "web", "instances": 2, "passing": 1, "warning": 0, "critical": 1, "tags": ["v1"],
     }]);
     assert_eq!((code, Value::from(rows)), (Some(2), expected));
+}
+
+#[test]
+fn the_exit_code_judges_the_printed_rows() {
+    simulate!();
+    assert_eq!(rows(&["members", "--filter", "status=alive"]).0, Some(0));
+    assert_eq!(rows(&["members", "--filter", "node=srv-3"]).0, Some(2));
+    assert_eq!(rows(&["services", "--filter", "!web"]).0, Some(0));
+}
+
+#[test]
+fn a_list_whose_request_fails_or_hangs_is_an_error() {
+    simulate!();
+    let requests = [
+        ("services", "/v1/catalog/services"),
+        ("services", "/v1/internal/ui/nodes"),
+        ("instances", "/v1/internal/ui/nodes"),
+        ("catalog-nodes", "/v1/catalog/nodes"),
+        ("sessions", "/v1/session/list"),
+        ("queries", "/v1/query"),
+        ("metrics", "/v1/agent/metrics"),
+    ];
+    for (verb, path) in requests {
+        for fault in [|| status(500, "rpc error"), || status(200, "[{"), || Reply::Silence] {
+            let fake = FakeAgent::new(move |request| if request.path() == path { fault() } else { cluster(request) });
+            let (code, text) = run_without_terminal(&[], &["get", verb, "--addr", &fake.address]);
+            assert!(code == Some(1) && text.contains(&format!("cannot list the {verb}: ")), "{path}: {code:?} {text}");
+        }
+    }
+}
+
+#[test]
+fn a_service_that_goes_while_it_is_read_has_no_row_and_a_hidden_one_is_unknown() {
+    simulate!();
+    for (stays, expected) in [(false, (Some(0), json!([]))), (true, (Some(2), json!([null])))] {
+        let is_first = AtomicBool::new(true);
+        let fake = FakeAgent::new(move |request| match request.path() {
+            "/v1/catalog/services" if is_first.swap(stays, Ordering::Relaxed) => reply(r#"{"web":[],"job":[]}"#),
+            _ => cluster(request),
+        });
+        let (code, text) =
+            run_without_terminal(&[], &["services", "--json", "--filter", "job", "--addr", &fake.address]);
+        let rows: Vec<Value> = serde_json::Deserializer::from_str(&text).into_iter().flatten().next().expect("rows");
+        assert_eq!((code, rows.iter().map(|row| row["instances"].clone()).collect()), expected, "{text}");
+    }
 }
 
 #[test]

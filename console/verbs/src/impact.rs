@@ -3,12 +3,13 @@
 
 use std::fmt::Write;
 
-use color_eyre::eyre::{Result, bail};
+use color_eyre::eyre::{Result, WrapErr, bail};
 use console_client::inquiry::service_impact;
 use console_client::session::headless::{Observer, Target};
 use console_platform::executor::Executor;
 use console_ui::model::Model;
 use serde_json::{Value, json};
+use shared_api::catalog::NodeServices;
 use shared_client::Client;
 use shared_cluster::impact;
 use shared_cluster::quorum::Quorum;
@@ -25,14 +26,11 @@ pub fn report(target: &Target, nodes: &[String], is_json: bool) -> Result<Report
     if nodes.is_empty() {
         bail!("impact needs the name of at least one node; see console impact --help");
     }
-    let model = Observer::quorum(target)?.model;
-    let unknown = nodes.iter().find(|node| !is_known(&model, node));
-    if unknown.is_some() && model.cluster.sees_no_members() {
-        bail!("the nodes are unknown: the token needs node:read");
+    let observer = Observer::quorum(target)?;
+    for node in nodes {
+        require_node(&observer, node)?;
     }
-    if let Some(unknown) = unknown {
-        bail!("{unknown:?} is not a node of this cluster");
-    }
+    let model = observer.model;
     let impact = Impact::of(&model.cluster.servers, nodes);
     let of_services = read_services(target, &model, nodes)?;
     let text = if is_json {
@@ -93,9 +91,27 @@ fn services_to_json(impact: &ServiceImpact) -> Value {
     })
 }
 
-fn is_known(model: &Model, node: &str) -> bool {
-    let is_server = model.cluster.servers.iter().any(|row| row.node == node || row.id == node);
-    is_server || model.cluster.members.find(Pool::Lan, node).is_some()
+/// Fails unless this is a server, a member, or a node of the catalog, which needs no agent.
+fn require_node(observer: &Observer, node: &str) -> Result<()> {
+    let cluster = &observer.model.cluster;
+    let is_server = cluster.servers.iter().any(|row| row.node == node || row.id == node);
+    if is_server || cluster.members.find(Pool::Lan, node).is_some() {
+        return Ok(());
+    }
+    if cluster.sees_no_members() {
+        bail!("the nodes are unknown: the token needs node:read");
+    }
+    let client = observer.http()?;
+    let request = client.get(&format!("/v1/catalog/node/{node}")).query("stale", "");
+    let found = observer.block_on(request.json::<Option<NodeServices<Value>>>());
+    let found = found.wrap_err_with(|| format!("{node:?} is no member, and the catalog cannot be read"))?;
+    // The catalog also finds a node by its ID, which the forecast would not recognise.
+    match found.and_then(|found| found.node) {
+        Some(found) if found.node == node => Ok(()),
+        Some(found) => bail!("{node:?} is not the name of a node; did you mean {:?}?", found.node),
+        None if cluster.may_hide_catalog() => bail!("{node:?} is not a node of this cluster, or ACLs hide it"),
+        None => bail!("{node:?} is not a node of this cluster"),
+    }
 }
 
 struct Impact {

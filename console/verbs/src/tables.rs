@@ -62,9 +62,10 @@ pub fn report(
 ) -> Result<Report> {
     let mut model = match verb.past {
         Some(PastRows::EventLog) => observe_events(target, recordings)?.model,
-        _ => Observer::connect(target, kind.screen)?.model,
+        _ => Observer::list(target, kind, &filter)?.model,
     };
-    let mut code = (verb.exit_code)(&model, exit_code(model.cluster.verdict()));
+    let status_code = exit_code(model.cluster.verdict());
+    let refused = kind.required_sources(&model).find(|source| model.cluster.is_forbidden(*source));
     if model.is_filtered_by_acls(kind) {
         remark("the list is incomplete: ACLs hide rows that the token may not read");
     }
@@ -89,8 +90,8 @@ pub fn report(
     set_filter(&mut model, kind, filter)?;
     arrange(&mut model, kind);
     let mut text = export::of_kind(&model, kind, format(is_json)).unwrap_or_default();
-    let refused = if model.cluster.is_forbidden(Source::List(kind.id)) { kind.request } else { None };
-    match refused.map(|request| request.permission).or_else(|| (verb.missing_permission)(&model)) {
+    let mut code = (verb.exit_code)(&model, status_code);
+    match refused.map(Source::permission).or_else(|| (verb.missing_permission)(&model)) {
         None => {}
         Some(permission) => {
             code = code.max(2);

@@ -11,6 +11,8 @@ pub const QUEUE_CAPACITY: usize = 1_024;
 
 /// Timeout of every request that is neither a blocking query nor a stream.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout of a request for a list that grows with the cluster, and of a verb's wait for its list.
+pub const LIST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Polling periods by endpoint.
 pub type Periods = BTreeMap<Source, Duration>;

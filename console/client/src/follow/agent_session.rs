@@ -33,7 +33,7 @@ const SEND_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct Rows<T> {
     pub(crate) data: T,
     /// Whether ACLs have hidden rows of the list. Consul reports that from 1.11 on, and only to a request with a token.
-    is_filtered: bool,
+    pub(crate) is_filtered: bool,
 }
 
 impl<T: DeserializeOwned + Send + 'static> Rows<T> {
@@ -62,7 +62,7 @@ impl<T: Default> Rows<T> {
     }
 }
 
-fn is_filtered(answer: &Answer) -> bool {
+pub(crate) fn is_filtered(answer: &Answer) -> bool {
     answer.header(query::FILTERED_BY_ACLS) == Some("true")
 }
 
@@ -208,7 +208,7 @@ impl AgentSession {
         &self,
         request: Request<'_>,
     ) -> Result<T, RequestError> {
-        Ok(self.send_checked(request).await?.json().await?)
+        Ok(self.send_checked(request, REQUEST_TIMEOUT).await?.json().await?)
     }
 
     /// Sends a request on a connection of its own, and decodes a list that can be large, or of which ACLs can hide
@@ -217,13 +217,21 @@ impl AgentSession {
         &self,
         request: Request<'_>,
     ) -> Result<Rows<T>, RequestError> {
-        Ok(Rows::read(self.send_checked(request).await?).await?)
+        self.fetch_rows_within(request, REQUEST_TIMEOUT).await
     }
 
-    /// Sends a request with the usual timeout, and turns a response with an unsuccessful status into an error.
-    fn send_checked<'a>(&'a self, request: Request<'a>) -> BoxFuture<'a, Result<Answer, RequestError>> {
+    pub(crate) async fn fetch_rows_within<T: DeserializeOwned + Send + 'static>(
+        &self,
+        request: Request<'_>,
+        limit: Duration,
+    ) -> Result<Rows<T>, RequestError> {
+        Ok(Rows::read(self.send_checked(request, limit).await?).await?)
+    }
+
+    /// Sends a request, and turns a response with an unsuccessful status into an error.
+    fn send_checked<'a>(&'a self, request: Request<'a>, limit: Duration) -> BoxFuture<'a, Result<Answer, RequestError>> {
         async move {
-            let answer = self.send(request.within(REQUEST_TIMEOUT)).await?;
+            let answer = self.send(request.within(limit)).await?;
             match answer.status() {
                 200..300 => Ok(answer),
                 code => Err(RequestError::Endpoint(poll_error(code))),
@@ -282,12 +290,19 @@ impl AgentSession {
             // Forget the filtered lists of removed services, as the model does when it gets this response.
             self.filtered.send_modify(|lists| lists.retain(|list| !list.is_of_removed_service(catalog)));
         }
-        let changed = polled.listing().filter(|list| self.filtered.borrow().contains(list) != is_filtered);
-        if let Some(list) = changed {
+        if let Some(list) = polled.listing() {
+            self.report_filtered(list, is_filtered).await?;
+        }
+        self.report_polled(polled).await
+    }
+
+    /// Reports whether ACLs hide rows of a list, if that has changed.
+    pub(crate) async fn report_filtered(&self, list: Listing, is_filtered: bool) -> Result<(), ConnectionError> {
+        if self.filtered.borrow().contains(&list) != is_filtered {
             self.report_polled(Polled::FilteredByAcls { list: list.clone(), is_filtered }).await?;
             self.filtered.send_if_modified(|lists| if is_filtered { lists.insert(list) } else { lists.remove(&list) });
         }
-        self.report_polled(polled).await
+        Ok(())
     }
 
     pub(crate) async fn report_poll_error(&self, source: Source, error: PollError) -> Result<(), ConnectionError> {
@@ -328,10 +343,10 @@ impl AgentSession {
         self.refresh.clone()
     }
 
-    /// Returns the purpose for which services and checks are wanted. Never completes if they are not wanted.
+    /// Returns the purpose for which services and checks are followed. Never completes if they are not.
     pub(crate) async fn catalog_wanted(&self) -> CatalogPurpose {
         let purpose = self.interest.borrow().purpose;
-        if purpose == CatalogPurpose::None {
+        if matches!(purpose, CatalogPurpose::None | CatalogPurpose::ServicesOnce) {
             std::future::pending::<()>().await;
         }
         purpose

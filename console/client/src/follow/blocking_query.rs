@@ -141,6 +141,11 @@ impl BlockingQuery {
     }
 }
 
+/// The pause before a list that took this long to read is requested again.
+pub(crate) fn pause_after_reading(reading: Duration) -> Duration {
+    (reading * PAUSE_FACTOR).min(PAUSE_MAX)
+}
+
 /// Sends one request and reports its data. Returns how long it took to read the response.
 async fn send(
     session: &AgentSession,

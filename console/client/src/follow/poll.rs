@@ -71,9 +71,7 @@ pub(crate) async fn follow(session: &AgentSession, first: FirstAnswers) -> Conne
 pub(crate) fn common(session: &AgentSession, kind: AgentKind) -> BoxFuture<'_, ConnectionError> {
     let polls = [
         checks(session, kind).boxed(),
-        services::names(session).boxed(),
-        services::selected_instances(session).boxed(),
-        services::instance_counts(session).boxed(),
+        services::follow(session).boxed(),
         key_values::names(session).boxed(),
         key_values::value(session).boxed(),
         key_values::holder(session).boxed(),

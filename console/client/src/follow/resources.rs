@@ -12,7 +12,7 @@ use futures_util::future::select_all;
 use serde_json::Value;
 use shared_client::{Answer, Error};
 
-use super::agent_session::AgentSession;
+use super::agent_session::{AgentSession, Rows, is_filtered};
 use super::blocking_query::BlockingQuery;
 use super::selection;
 use crate::base::own_token::{OWN_TOKEN, own_accessor};
@@ -35,6 +35,7 @@ async fn watch(session: &AgentSession, kind: &'static ObjectKind, request: ListR
     let select = |watch: &CatalogWatch| watch.lists.contains(&kind.id).then_some(());
     let decode = move |answer: Answer| {
         async move {
+            let is_filtered = is_filtered(&answer);
             let mut response = if answer.status() == 404 {
                 (request.decode)(&mut &b"[]"[..]).map_err(|error| decode_error(request.path, &error))?
             } else if request.more_paths.is_empty() {
@@ -49,7 +50,7 @@ async fn watch(session: &AgentSession, kind: &'static ObjectKind, request: ListR
             {
                 tokens::mark_in_use(&mut response, &accessor);
             }
-            Ok(Polled::List(response).into())
+            Ok(Rows { data: Polled::List(response), is_filtered })
         }
         .boxed()
     };

@@ -1,79 +1,123 @@
-//! Polls the service catalog: all names, the instances of the selected service, and the instance counts of the other
-//! services on screen.
+//! Polls the service catalog: all names, the instances of the selected service, and those of all services.
 //!
-//! The counts are requested one after the other, so that a catalog of thousands of services does not load the agent.
+//! All instances come in one response, which is requested again only after a registration has changed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use console_ui::messages::Source;
-use console_ui::messages::connection::ConnectionError;
+use console_platform::clock;
+use console_ui::messages::connection::{ConnectionError, Listing};
+use console_ui::messages::node_dump::NodeDump;
 use console_ui::messages::polled::Polled;
-use tokio::time::timeout;
+use console_ui::messages::{CatalogPurpose, CatalogWatch, KindId, Source};
 
-use super::agent_session::AgentSession;
-use super::blocking_query::BlockingQuery;
+use super::agent_session::{AgentSession, Rows};
+use super::blocking_query::{BlockingQuery, pause_after_reading};
 use super::poll_timer::PollTimer;
 use super::selection;
+use crate::base::request_error::RequestError;
+use crate::base::settings::LIST_TIMEOUT;
 
-/// Pause between the requests for two counts.
-const COUNT_PAUSE: Duration = Duration::from_millis(20);
-/// Pause before counts that are still missing are requested again.
-const RETRY: Duration = Duration::from_secs(5);
+const NAMES: &str = "/v1/catalog/services";
+const NODE_DUMP: &str = "/v1/internal/ui/nodes";
+
+/// The tags of each service.
+type Names = BTreeMap<String, Option<Vec<String>>>;
+
+pub(crate) async fn follow(session: &AgentSession) -> ConnectionError {
+    if session.interest().borrow().purpose == CatalogPurpose::ServicesOnce {
+        return once(session).await;
+    }
+    tokio::select! {
+        reason = names(session) => reason,
+        reason = selected_instances(session) => reason,
+        reason = all_instances(session) => reason,
+    }
+}
 
 /// Watches all service names and their tags.
-pub(crate) async fn names(session: &AgentSession) -> ConnectionError {
+async fn names(session: &AgentSession) -> ConnectionError {
     session.catalog_wanted().await;
     let mut query = BlockingQuery::new(session, Source::Services);
     loop {
-        let to_polled = |services: BTreeMap<String, Option<Vec<String>>>| {
-            Polled::Services(services.into_iter().map(|(name, tags)| (name, tags.unwrap_or_default())).collect())
-        };
-        if let Err(reason) = query.poll(session, session.get("/v1/catalog/services"), to_polled).await {
+        if let Err(reason) = query.poll(session, session.get(NAMES), services).await {
             return reason;
         }
     }
 }
 
+fn services(names: Names) -> Polled {
+    Polled::Services(names.into_iter().map(|(name, tags)| (name, tags.unwrap_or_default())).collect())
+}
+
 /// Watches the instances of the selected service.
-pub(crate) async fn selected_instances(session: &AgentSession) -> ConnectionError {
+async fn selected_instances(session: &AgentSession) -> ConnectionError {
     let query = BlockingQuery::new(session, Source::Instances);
+    let request = |service: &String| session.get(&format!("/v1/health/service/{service}"));
     let to_polled = |service: &String, entries| Polled::Instances { service: service.clone(), entries };
-    selection::follow(session, query, |watch| watch.service.clone(), |service| session.get(&path(service)), to_polled)
-        .await
+    selection::follow(session, query, |watch| watch.service.clone(), request, to_polled).await
 }
 
-fn path(service: &str) -> String {
-    format!("/v1/health/service/{service}")
-}
-
-/// Requests the instances of each service whose count is missing on screen.
-pub(crate) async fn instance_counts(session: &AgentSession) -> ConnectionError {
-    let mut timer = PollTimer::new(session, Source::Instances, COUNT_PAUSE);
+/// Reads the instances of all services for each revision of the catalog that the screen asks for.
+async fn all_instances(session: &AgentSession) -> ConnectionError {
+    let mut timer = PollTimer::new(session, Source::Instances, Duration::ZERO);
     let mut interest = session.interest();
+    let mut answered = None;
     loop {
-        let names = interest.borrow_and_update().counted.clone();
-        for name in &names {
-            let outcome = async {
-                let request = session.get(&path(name)).query("stale", "");
-                let _permit = session.shared_connection().await;
-                let rows = session.fetch_rows(request).await?;
-                Ok(session
-                    .report_rows(rows.map(|entries| Polled::Instances { service: name.clone(), entries }))
-                    .await?)
-            };
-            if let Err(reason) = timer.finish(session, outcome.await).await {
-                return reason;
-            }
-        }
-        let changed = interest.changed();
-        let is_closed = if names.is_empty() {
-            changed.await.is_err()
-        } else {
-            timeout(RETRY, changed).await.is_ok_and(|changed| changed.is_err())
-        };
-        if is_closed {
+        let is_due = |watch: &CatalogWatch| watch.all_instances.is_some() && watch.all_instances != answered;
+        let Ok(wanted) = interest.wait_for(is_due).await.map(|watch| watch.all_instances) else {
             return std::future::pending().await;
+        };
+        let begun = clock::now();
+        let outcome = async {
+            let dump = read_dump(session).await?;
+            Ok(session.report_polled(Polled::AllInstances(dump.into_registrations())).await?)
+        };
+        let outcome = outcome.await;
+        answered = wanted.filter(|_| outcome.is_ok());
+        timer.set_period(pause_after_reading(Duration::from_micros(clock::now().micros_since(begun))));
+        if let Err(reason) = timer.finish(session, outcome).await {
+            return reason;
         }
     }
+}
+
+async fn read_dump(session: &AgentSession) -> Result<NodeDump, RequestError> {
+    let dump: Rows<NodeDump> = read(session, NODE_DUMP).await?;
+    session.report_filtered(Listing::Kind(KindId::AllInstances), dump.is_filtered).await?;
+    Ok(dump.data)
+}
+
+async fn read<T>(session: &AgentSession, path: &str) -> Result<Rows<T>, RequestError>
+where
+    T: serde::de::DeserializeOwned + Send + 'static,
+{
+    session.fetch_rows_within(session.get(path).query("stale", ""), LIST_TIMEOUT).await
+}
+
+/// Reports the services once. A failure of any request is one of [`Source::Services`].
+async fn once(session: &AgentSession) -> ConnectionError {
+    let mut timer = PollTimer::new(session, Source::Services, Duration::ZERO);
+    while let Err(error) = report_whole(session).await {
+        if let Err(reason) = timer.finish(session, Err(error)).await {
+            return reason;
+        }
+    }
+    std::future::pending().await
+}
+
+/// Takes instances and checks from one response, so that they agree while programs register and deregister.
+async fn report_whole(session: &AgentSession) -> Result<(), RequestError> {
+    let mut names: Rows<Names> = read(session, NAMES).await?;
+    let dump = read_dump(session).await?;
+    let checks = Polled::check_rows(dump.checks().cloned().collect());
+    let instances = dump.into_registrations();
+    if names.data.keys().any(|name| !instances.contains_key(name)) {
+        // A service without instances has either been deregistered meanwhile, or ACLs hide its nodes.
+        let later: Rows<Names> = read(session, NAMES).await?;
+        names.data.retain(|name, _| instances.contains_key(name) || later.data.contains_key(name));
+    }
+    session.report_polled(checks).await?;
+    session.report_rows(names.map(services)).await?;
+    Ok(session.report_polled(Polled::AllInstances(instances)).await?)
 }

@@ -10,9 +10,10 @@ use console_ui::cluster::Cluster;
 use console_ui::cluster::agent::Agent;
 use console_ui::messages::connection::{ConnectionError, ConnectionState};
 use console_ui::messages::effect::Discover;
-use console_ui::messages::{CatalogPurpose, Msg, Screen, Source, StreamFrame};
+use console_ui::messages::{CatalogPurpose, Msg, PollError, Screen, Source, StreamFrame};
 use console_ui::model::kind::ObjectKind;
 use console_ui::model::{Model, Setup};
+use console_ui::table::filter::Filter;
 use console_ui::update::{refresh_derived, update};
 use shared_client::Settings;
 use shared_cluster::raft::Leader;
@@ -22,10 +23,10 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::Client;
-use crate::base::settings::{QUEUE_CAPACITY, REQUEST_TIMEOUT};
+use crate::base::settings::{LIST_TIMEOUT, QUEUE_CAPACITY, REQUEST_TIMEOUT};
 
-/// How long the data of a screen are awaited after an agent has answered. What is still missing then is printed as
-/// unknown.
+/// How long the data of a screen are awaited after an agent has answered. What is still missing then is unknown,
+/// unless a list requires it.
 const DEADLINE: Duration = Duration::from_secs(5);
 /// The time that the other servers get to answer, after the first agent has. A server that has not answered by then
 /// counts as unreachable.
@@ -34,9 +35,8 @@ const REACH_DEADLINE: Duration = Duration::from_secs(2);
 const ATTEMPTS_MAX: u32 = 3;
 /// The interval at which deadlines are checked while no message arrives.
 const TICK: Duration = Duration::from_millis(100);
-/// The screen size that the headless model assumes. It is tall because instances are requested only for the services
-/// that fit on the screen.
-const SCREEN: (u16, u16) = (200, 1_000);
+/// The screen size that the headless model assumes, at which no value is shortened.
+const SCREEN: (u16, u16) = (200, 60);
 
 /// The agents that a command connects to.
 #[derive(Clone, Debug)]
@@ -58,6 +58,27 @@ impl Observer {
     /// Connects, and returns when the data of this screen are complete. Fails if no agent can be reached.
     pub fn connect(target: &Target, screen: Screen) -> Result<Self> {
         Self::start(target, screen, CatalogPurpose::Display, DEADLINE)
+    }
+
+    /// Connects, and returns with the whole list of a kind, or once a request for it was refused. Requests only what
+    /// the list and its filter need.
+    pub fn list(target: &Target, kind: &'static ObjectKind, filter: &Filter) -> Result<Self> {
+        let purpose = match kind {
+            _ if kind.sources.contains(&Source::Services) => CatalogPurpose::ServicesOnce,
+            _ if kind.request.is_some() => CatalogPurpose::None,
+            _ => CatalogPurpose::Display,
+        };
+        // One agent has the whole answer of these lists.
+        let discover = if purpose == CatalogPurpose::Display { target.discover } else { Discover::Off };
+        let target = Target { agents: target.agents.clone(), discover };
+        let mut observer = Self::new(&target, kind.screen, purpose)?;
+        if let Some(list) = kind.list {
+            list.change(&mut observer.model).filter = filter.clone();
+        }
+        observer.await_screen(DEADLINE)?;
+        observer.wait(Instant::now() + LIST_TIMEOUT, |observer| observer.is_list_decided(kind))?;
+        observer.fail_unless_whole(kind)?;
+        Ok(observer)
     }
 
     /// Connects, and returns when servers, verdict and members are known. Services and checks are not requested.
@@ -100,18 +121,23 @@ impl Observer {
 
     fn start(target: &Target, screen: Screen, purpose: CatalogPurpose, data_timeout: Duration) -> Result<Self> {
         let mut observer = Self::new(target, screen, purpose)?;
-        // With several agents, allow two timeouts, because the others are tried only after the first has timed out.
-        let limit = REQUEST_TIMEOUT * if target.agents.len() > 1 { 2 } else { 1 };
-        observer.wait(Instant::now() + limit, |observer| observer.model.cluster.is_live())?;
-        let began = Instant::now();
-        if observer.model.cluster.is_live() {
-            observer.wait(began + REACH_DEADLINE, |observer| observer.is_complete() && observer.has_all_reports())?;
-            observer.wait(began + data_timeout, Self::is_complete)?;
-        }
-        if !observer.model.cluster.has_data() {
-            bail!("{}: no answer within {} seconds", observer.addresses(), limit.as_secs());
-        }
+        observer.await_screen(data_timeout)?;
         Ok(observer)
+    }
+
+    fn await_screen(&mut self, data_timeout: Duration) -> Result<()> {
+        // With several agents, allow two timeouts, because the others are tried only after the first has timed out.
+        let limit = REQUEST_TIMEOUT * if self.model.setup.addresses.len() > 1 { 2 } else { 1 };
+        self.wait(Instant::now() + limit, |observer| observer.model.cluster.is_live())?;
+        let began = Instant::now();
+        if self.model.cluster.is_live() {
+            self.wait(began + REACH_DEADLINE, |observer| observer.is_complete() && observer.has_all_reports())?;
+            self.wait(began + data_timeout, Self::is_complete)?;
+        }
+        if !self.model.cluster.has_data() {
+            bail!("{}: no answer within {} seconds", self.addresses(), limit.as_secs());
+        }
+        Ok(())
     }
 
     fn wait(&mut self, deadline: Instant, is_done: impl Fn(&Self) -> bool) -> Result<()> {
@@ -253,28 +279,43 @@ impl Observer {
     }
 
     fn is_complete(&self) -> bool {
-        let printed = ObjectKind::on(self.model.place.screen).filter(|kind| kind.verb.is_some());
-        let needed = printed.flat_map(|kind| {
-            let list = kind.can_be_requested(&self.model).then_some(Source::List(kind.id));
-            kind.sources.iter().copied().chain(list)
-        });
+        let has_answered = |kind: &'static ObjectKind| {
+            let optional = kind.verb.iter().flat_map(|verb| verb.optional_sources);
+            self.is_list_decided(kind) && optional.copied().all(|source| self.has_seen(source))
+        };
+        let mut printed = ObjectKind::on(self.model.place.screen).filter(|kind| kind.verb.is_some());
         let always = [Source::Leader, Source::Members, Source::RaftConfiguration];
-        let has_seen_all = always.into_iter().chain(needed).all(|source| self.has_seen(source));
+        let has_seen_all = always.into_iter().all(|source| self.has_seen(source)) && printed.all(has_answered);
         if !self.model.cluster.is_live() || !has_seen_all {
             return false;
         }
         match self.model.place.screen {
             Screen::Metrics => self.has_all_metrics(),
             Screen::Raft => self.is_raft_complete(),
-            Screen::Services => self.has_all_instance_counts(),
             _ => true,
         }
     }
 
-    fn has_all_instance_counts(&self) -> bool {
-        let services = &self.model.cluster.services;
-        let awaits_first = services.count() > 0 && !self.seen.contains(&Source::Instances);
-        !awaits_first && services.services_to_count().is_empty()
+    /// Whether all that a list requires has arrived, or a request for it has failed.
+    fn is_list_decided(&self, kind: &'static ObjectKind) -> bool {
+        let required = || kind.required_sources(&self.model);
+        let has_failed = required().any(|source| self.model.cluster.poll_errors.contains_key(&source));
+        has_failed || required().all(|source| self.has_seen(source))
+    }
+
+    /// Fails if a list lacks data for another reason than the token's permissions.
+    fn fail_unless_whole(&self, kind: &'static ObjectKind) -> Result<()> {
+        let errors = &self.model.cluster.poll_errors;
+        let cause = match kind.required_sources(&self.model).find_map(|source| errors.get(&source)) {
+            Some(PollError::Forbidden) => return Ok(()),
+            Some(PollError::NotOffered) if kind.lacks_mesh(&self.model) => return Ok(()),
+            Some(PollError::NotOffered) => "this address does not offer them; name one agent with --addr".to_owned(),
+            Some(PollError::Failed) => "the request has failed; see console status, and the agent's log".to_owned(),
+            None if self.is_list_decided(kind) => return Ok(()),
+            None => format!("no whole answer within {} seconds; see console status", LIST_TIMEOUT.as_secs()),
+        };
+        let name = kind.verb.map_or(kind.name(), |verb| verb.name);
+        bail!("{}: cannot list the {name}: {cause}", self.addresses())
     }
 
     /// Fails when every agent has failed.

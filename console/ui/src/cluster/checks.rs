@@ -104,10 +104,6 @@ impl Checks {
         HEALTHS.into_iter().flat_map(with)
     }
 
-    pub fn has_failing_node(&self) -> bool {
-        self.failing().any(|it| it.service_id.is_empty())
-    }
-
     /// The critical checks, then those that warn.
     pub fn failing(&self) -> impl Iterator<Item = &Check> {
         self.rows.iter().map(Arc::as_ref).take_while(|it| it.health <= Health::Warning)

@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 use shared_i18n::{fill, translate};
 use shared_time::WallTime;
 
+use super::KindId;
+
 /// The words with which a Quorate agent without servers refuses a token.
 pub const UNRESOLVED_TOKEN: &str = "no server resolves the token";
 
@@ -70,6 +72,8 @@ pub enum Listing {
     Instances(String),
     /// The keys of the folder that was listed last.
     Keys,
+    /// The response that lists the objects of this kind.
+    Kind(KindId),
 }
 
 impl Listing {

@@ -1,13 +1,19 @@
 //! An instance of a service, with its checks.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use shared_api::health::HealthCheck;
 use shared_cluster::health::{Health, is_maintenance};
+use shared_cluster::wording::check_output;
 use shared_go::addr::host_optional_port;
 use shared_i18n::t;
 
 use super::check::{Check, CheckDefinition};
+use super::polled::InstanceEntry;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InstanceCheck {
@@ -69,9 +75,14 @@ impl Instance {
         (self.node.clone(), self.id.clone())
     }
 
-    pub fn listed(&self) -> ListedInstance {
-        let own = self.checks.iter().filter(|check| !check.is_node_check);
-        ListedInstance::new(self.key(), own.map(|check| check.id.as_str()))
+    /// The [`Self::key`] without a copy.
+    pub(crate) fn id_on_node(&self) -> (&str, &str) {
+        (&self.node, &self.id)
+    }
+
+    /// Whether the instance has a check of its own, other than that of a maintenance.
+    pub(crate) fn has_checks(&self) -> bool {
+        self.checks.iter().any(|check| !check.is_node_check && !is_maintenance(&check.id))
     }
 
     /// Whether address, tags and weights are known. A past moment may have only the checks of an instance.
@@ -131,20 +142,62 @@ impl Instance {
 /// Node name and service ID.
 pub type InstanceKey = (String, String);
 
-/// An instance in the last response about its service.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ListedInstance {
-    pub(crate) key: InstanceKey,
-    /// Whether the instance had checks of its own. If so, it counts as gone when its checks are gone.
-    pub(crate) has_checks: bool,
+/// The instances of one service, sorted by node and ID. Copies of the model share them.
+pub type Registrations = Arc<Vec<Instance>>;
+
+impl From<InstanceEntry> for Instance {
+fn from(entry: InstanceEntry) -> Self {
+    let InstanceEntry { node, service, checks } = entry;
+    let address = if service.address.is_empty() { node.address.clone() } else { service.address };
+    Self {
+        node: node.node,
+        node_address: node.address,
+        id: service.id,
+        address,
+        port: service.port,
+        tags: service.tags.unwrap_or_default(),
+        meta: service.meta.unwrap_or_default(),
+        weights: (service.weights.passing, service.weights.warning),
+        tag_override: service.enable_tag_override,
+        checks: checks.unwrap_or_default().into_iter().map(InstanceCheck::from).collect(),
+    }
+}
 }
 
-impl ListedInstance {
-    pub fn new<'a>(key: InstanceKey, mut check_ids: impl Iterator<Item = &'a str>) -> Self {
-        Self { key, has_checks: check_ids.any(|id| !is_maintenance(id)) }
-    }
-
-    pub(crate) fn key(&self) -> (&str, &str) {
-        (&self.key.0, &self.key.1)
+impl From<HealthCheck> for InstanceCheck {
+fn from(check: HealthCheck) -> Self {
+    Self {
+        definition: definition(&serde_json::from_str(&check.definition.0).unwrap_or_default()),
+        id: check.check_id,
+        name: check.name,
+        is_node_check: check.service_id.is_empty(),
+        kind: check.kind,
+        health: Health::parse(&check.status),
+        status: check.status,
+        output: check_output::masked(&check.output),
+        notes: check.notes,
     }
 }
+}
+
+/// Check definition from the catalog. Consul 1.8 stores none there.
+fn definition(definition: &Value) -> CheckDefinition {
+    let text = |name: &str| definition.get(name).and_then(Value::as_str).unwrap_or_default();
+    let ms = |name: &str| {
+        let span = shared_go::duration::parse(text(name)).ok().filter(|span| *span > Duration::ZERO)?;
+        u64::try_from(span.as_millis()).ok()
+    };
+    let target = ["HTTP", "TCP", "GRPC", "AliasService", "AliasNode"].into_iter().map(text).find(|it| !it.is_empty());
+    let script = || {
+        let words = definition.get("ScriptArgs").and_then(Value::as_array)?;
+        Some(words.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(" "))
+    };
+    CheckDefinition {
+        target: target.map(shared_go::url::masked).or_else(script).unwrap_or_default(),
+        interval_ms: ms("Interval"),
+        timeout_ms: ms("Timeout"),
+        ttl_ms: ms("TTL"),
+        deregister_ms: ms("DeregisterCriticalServiceAfter"),
+    }
+}
+

@@ -28,6 +28,7 @@ pub mod lookup;
 pub mod node_agent;
 pub mod node_log;
 pub mod object;
+pub mod node_dump;
 pub mod polled;
 pub(crate) mod source;
 pub mod token_draft;
@@ -185,7 +186,9 @@ impl Msg {
             Polled::Services(rows) => 1 + rows.len(),
             Polled::Instances { entries, .. } => 1 + entries.len(),
             Polled::InstanceRows { rows, .. } => 1 + rows.len(),
-            Polled::InstanceKeys { keys, .. } => 1 + keys.len(),
+            Polled::InstanceDiff(changed) => {
+                1 + changed.iter().map(|(_, rows)| rows.as_ref().map_or(1, |rows| rows.len())).sum::<usize>()
+            }
             Polled::View(view) => view.as_ref().as_ref().map_or(1, |view| 1 + view.members.len()),
             _ => 1,
         }

@@ -20,7 +20,7 @@ use shared_time::WallTime;
 use super::changes;
 use super::check::{Check, CheckKey};
 use super::connection::{ConnectionError, Identity, Listing, RetryJoin};
-use super::instance::{Instance, ListedInstance};
+use super::instance::{Instance, Registrations};
 use super::list_response::ListResponse;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -57,12 +57,14 @@ pub enum Polled {
     Services(BTreeMap<String, Vec<String>>),
     /// `/v1/health/service/…`: all instances of one service, from both kinds of agent
     Instances { service: String, entries: Vec<InstanceEntry> },
-    /// [`Self::Instances`] of the selected service or a small one, reduced to rows that model and history share
+    /// [`Self::Instances`], reduced to rows that model and history share
     #[serde(skip)]
     InstanceRows { service: String, rows: Arc<Vec<Instance>> },
-    /// [`Self::Instances`] of any other service, reduced to node names and service IDs
+    /// `/v1/internal/ui/nodes`: the instances of all services, from both kinds of agent
+    AllInstances(BTreeMap<String, Registrations>),
+    /// The services of which [`Self::AllInstances`] has other instances than the model, or none
     #[serde(skip)]
-    InstanceKeys { service: String, keys: Arc<[ListedInstance]> },
+    InstanceDiff(Vec<(String, Option<Registrations>)>),
     /// `Stats.raft` of `/v1/agent/self`, undecoded
     Stats(BTreeMap<String, String>),
     /// `ConsulRaftElectionTimeout` of `/v1/agent/self` in milliseconds, from both kinds of agent
@@ -122,6 +124,7 @@ impl Polled {
             Self::Services(_) => Listing::Services,
             Self::Instances { service, .. } => Listing::Instances(service.clone()),
             Self::Keys { .. } => Listing::Keys,
+            Self::List(response) => Listing::Kind(response.kind),
             _ => return None,
         })
     }
@@ -189,13 +192,6 @@ pub struct InstanceEntry {
     /// The checks of the instance, as a boxed slice to save memory: a `Vec` would have room for four, and most
     /// instances have one or two.
     pub checks: Option<Box<[HealthCheck]>>,
-}
-
-impl InstanceEntry {
-    pub fn listed(&self) -> ListedInstance {
-        let own = self.checks.iter().flatten().filter(|check| !check.service_id.is_empty());
-        ListedInstance::new((self.node.node.clone(), self.service.id.clone()), own.map(|check| check.check_id.as_str()))
-    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

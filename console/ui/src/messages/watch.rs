@@ -11,8 +11,9 @@ use super::node_log::LogWatch;
 pub struct CatalogWatch {
     /// Service whose instances are watched with a blocking query.
     pub service: Option<String>,
-    /// Services whose instances are requested once, in this order, to count them.
-    pub counted: Vec<String>,
+    /// Set while the instances of all services are needed. They are read again for each new value.
+    #[serde(default)]
+    pub all_instances: Option<u64>,
     /// Agent that knows the check definitions of the selected instance.
     pub agent: Option<Box<NodeAgent>>,
     pub keys: Option<KeyWatch>,
@@ -36,6 +37,8 @@ pub struct CatalogWatch {
 pub enum CatalogPurpose {
     /// Services and checks are not requested at all, since both lists can be large.
     None,
+    /// Only the services are read, once, with their instances and checks.
+    ServicesOnce,
     #[default]
     Display,
     /// Services and checks are requested for a recording, so checks keep even the fields that no screen shows.

@@ -2,12 +2,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
-use std::time::Duration;
 
-use serde_json::Value;
-use shared_api::health::HealthCheck;
-use shared_cluster::health::Health;
-use shared_cluster::wording::check_output;
 use shared_events::{CheckEvent, CheckState};
 use shared_time::WallTime;
 
@@ -15,9 +10,8 @@ use super::health_changes;
 use crate::cluster::Cluster;
 use crate::cluster::instances::arrange;
 use crate::messages::check::{Check, CheckDefinition, CheckKey};
-use crate::messages::instance::{Instance, InstanceCheck};
+use crate::messages::instance::Instance;
 use crate::messages::polled::{CheckAges, InstanceEntry};
-use crate::messages::{PollError, Source};
 
 pub(crate) fn services(cluster: &mut Cluster, mut services: BTreeMap<String, Vec<String>>) {
     // Sort the tags, which Consul returns in random order.
@@ -26,72 +20,20 @@ pub(crate) fn services(cluster: &mut Cluster, mut services: BTreeMap<String, Vec
     // Store the known instances of the selected service in its row. They may have arrived before the list of service
     // names, and are not requested again.
     if cluster.instances.known && !cluster.is_past {
-        cluster.services.set_registrations(&cluster.instances.service, &cluster.instances.shared_rows());
+        cluster.services.set_registrations(&cluster.instances.service, Some(cluster.instances.shared_rows()));
     }
 }
 
 /// Stores the instances of a service, and shows those of the selected one.
 pub(crate) fn instances(cluster: &mut Cluster, service: &str, rows: Arc<Vec<Instance>>) {
-    cluster.services.set_registrations(service, &rows);
+    cluster.services.set_registrations(service, Some(Arc::clone(&rows)));
     if cluster.instances.service == service {
         cluster.instances.replace(rows);
     }
 }
 
 pub(crate) fn instance_rows(entries: Vec<InstanceEntry>) -> Arc<Vec<Instance>> {
-    arrange(entries.into_iter().map(instance).collect())
-}
-
-fn instance(entry: InstanceEntry) -> Instance {
-    let InstanceEntry { node, service, checks } = entry;
-    let address = if service.address.is_empty() { node.address.clone() } else { service.address };
-    Instance {
-        node: node.node,
-        node_address: node.address,
-        id: service.id,
-        address,
-        port: service.port,
-        tags: service.tags.unwrap_or_default(),
-        meta: service.meta.unwrap_or_default(),
-        weights: (service.weights.passing, service.weights.warning),
-        tag_override: service.enable_tag_override,
-        checks: checks.unwrap_or_default().into_iter().map(instance_check).collect(),
-    }
-}
-
-fn instance_check(check: HealthCheck) -> InstanceCheck {
-    InstanceCheck {
-        definition: definition(&serde_json::from_str(&check.definition.0).unwrap_or_default()),
-        id: check.check_id,
-        name: check.name,
-        is_node_check: check.service_id.is_empty(),
-        kind: check.kind,
-        health: Health::parse(&check.status),
-        status: check.status,
-        output: check_output::masked(&check.output),
-        notes: check.notes,
-    }
-}
-
-/// Check definition from the catalog. Consul 1.8 stores none there.
-fn definition(definition: &Value) -> CheckDefinition {
-    let text = |name: &str| definition.get(name).and_then(Value::as_str).unwrap_or_default();
-    let ms = |name: &str| {
-        let span = shared_go::duration::parse(text(name)).ok().filter(|span| *span > Duration::ZERO)?;
-        u64::try_from(span.as_millis()).ok()
-    };
-    let target = ["HTTP", "TCP", "GRPC", "AliasService", "AliasNode"].into_iter().map(text).find(|it| !it.is_empty());
-    let script = || {
-        let words = definition.get("ScriptArgs").and_then(Value::as_array)?;
-        Some(words.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(" "))
-    };
-    CheckDefinition {
-        target: target.map(shared_go::url::masked).or_else(script).unwrap_or_default(),
-        interval_ms: ms("Interval"),
-        timeout_ms: ms("Timeout"),
-        ttl_ms: ms("TTL"),
-        deregister_ms: ms("DeregisterCriticalServiceAfter"),
-    }
+    arrange(entries.into_iter().map(Instance::from).collect())
 }
 
 pub(crate) fn apply_check_diff(cluster: &mut Cluster, at: WallTime, changed: Vec<Arc<Check>>, removed: &[CheckKey]) {
@@ -152,8 +94,4 @@ fn reported_definition(state: &CheckState) -> CheckDefinition {
         ttl_ms,
         deregister_ms: deregister_after_ms,
     }
-}
-
-pub(crate) fn offers_instances(cluster: &Cluster) -> bool {
-    cluster.poll_errors.get(&Source::Instances) != Some(&PollError::NotOffered)
 }

@@ -70,7 +70,12 @@ pub(crate) fn polled(cluster: &mut Cluster, agent: AgentId, at: WallTime, polled
             catalog::instances(cluster, &service, catalog::instance_rows(entries))
         }
         Polled::InstanceRows { service, rows } => catalog::instances(cluster, &service, rows),
-        Polled::InstanceKeys { service, keys } => cluster.services.set_instances(&service, keys),
+        Polled::AllInstances(all) => {
+            return self::polled(cluster, agent, at, Polled::InstanceDiff(cluster.services.diff(all)));
+        }
+        Polled::InstanceDiff(changed) => {
+            changed.into_iter().for_each(|(service, rows)| cluster.services.set_registrations(&service, rows));
+        }
         Polled::Stats(stats) => server_stats::active(cluster, agent, at, &stats),
         Polled::MonitorLine(text) => return monitor_log::line(cluster, agent, at, &text),
         Polled::AutopilotConfiguration(it) => {

@@ -7,6 +7,7 @@ use ratatui::layout::Rect;
 use shared_i18n::t;
 
 use super::{list, placeholder};
+use crate::messages::connection::Listing;
 use crate::messages::list_response::ListResponse;
 use crate::messages::lookup::Lookup;
 use crate::messages::{KindId, Screen, Source};
@@ -65,6 +66,7 @@ impl ObjectKind {
                 from_rows: |rows| Vec::<R>::deserialize(rows).map(|rows| ListResponse::new(R::kind().id, rows)),
             }),
             is_confidential: true,
+            depends_on: |_, listing| *listing == Listing::Kind(R::kind().id),
             list: Some(&ResourceRows::<R>(PhantomData)),
             detail: |model| {
                 let mut detail = selected::<R>(model)?.detail();

@@ -13,7 +13,6 @@ use crate::messages::CatalogWatch;
 use crate::model::Model;
 use crate::model::alert_settings::Topic;
 use crate::model::place::StatusMessage;
-use crate::observe::catalog;
 
 /// How long a change must last to cause an alert. A transfer of the leadership, or a switch to another agent, is over
 /// sooner.
@@ -24,11 +23,10 @@ fn is_on(model: &Model, topic: Topic) -> bool {
     !settings.by.is_empty() && settings.on.contains(&topic)
 }
 
-/// Requests, on every screen, the instances of services that may be down. Instances without checks decide whether they
-/// are.
+/// Requests the instances on every screen while a check fails: those without checks decide whether a service is down.
 pub(crate) fn watch(model: &Model, watch: &mut CatalogWatch) {
-    if is_on(model, Topic::Services) && watch.counted.is_empty() && catalog::offers_instances(&model.cluster) {
-        watch.counted = model.cluster.services.unhealthy_to_count(&model.cluster.checks);
+    if is_on(model, Topic::Services) && model.cluster.checks.failing().next().is_some() {
+        watch.all_instances = model.cluster.services.revision();
     }
 }
 

@@ -13,7 +13,7 @@ use shared_i18n::t;
 use shared_time::WallTime;
 
 use crate::cluster::event_log::Kind;
-use crate::messages::polled::{InstanceEntry, Polled};
+use crate::messages::polled::Polled;
 use crate::messages::{Effect, Msg, PlaySpeed, Seek, SeekTo, TimeStep};
 use crate::model::history::{History, LoadedSegment, Playhead, Retention, Step, StepFilter};
 use crate::model::kind::ObjectKind;
@@ -89,19 +89,10 @@ fn reduce(model: &Model, msg: Msg) -> Msg {
     let Msg::Polled { agent, at, polled } = msg else { return msg };
     let polled = match polled {
         Polled::Checks(checks) => Polled::check_rows(checks),
-        Polled::Instances { service, mut entries } if service != model.cluster.instances.service => {
-            if model.cluster.services.has_room_for(&service, entries.len()) {
-                // Drop the outputs of checks here, because the list of all checks has them.
-                let checks = entries.iter_mut().flat_map(|entry| entry.checks.iter_mut().flatten());
-                checks.for_each(|check| check.output = String::new());
-                Polled::InstanceRows { service, rows: catalog::instance_rows(entries) }
-            } else {
-                Polled::InstanceKeys { service, keys: entries.iter().map(InstanceEntry::listed).collect() }
-            }
-        }
         Polled::Instances { service, entries } => {
             Polled::InstanceRows { service, rows: catalog::instance_rows(entries) }
         }
+        Polled::AllInstances(all) => Polled::InstanceDiff(model.cluster.services.diff(all)),
         polled => polled,
     };
     Msg::Polled { agent, at, polled }
@@ -112,7 +103,8 @@ fn reduce(model: &Model, msg: Msg) -> Msg {
 fn is_dispensable(model: &Model, msg: &Msg) -> bool {
     match msg {
         Msg::Polled { agent, .. } if *agent != model.cluster.active => true,
-        Msg::Polled { polled: Polled::InstanceKeys { .. } | Polled::Coordinates(_), .. } => true,
+        Msg::Polled { polled: Polled::InstanceRows { service, .. }, .. } => *service != model.cluster.instances.service,
+        Msg::Polled { polled: Polled::InstanceDiff(_) | Polled::Coordinates(_), .. } => true,
         _ => false,
     }
 }

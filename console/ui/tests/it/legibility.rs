@@ -12,17 +12,17 @@ use ratatui::style::Modifier;
 use shared_events::*;
 
 #[test]
-fn overview_names_failing_services_and_requests_only_them() {
+fn overview_names_failing_services_and_requests_instances_only_then() {
     let mut scenario = fixture::crowded();
     assert_shows(&mut scenario, &["none is down or degraded"]);
-    assert_eq!(scenario.model.cluster.catalog_watch.counted, [""; 0]);
+    assert_eq!(scenario.model.cluster.catalog_watch.all_instances, None);
     fixture::crowded_checks(
         &mut scenario,
         81_000,
         &["payments-api-1", "payments-api-2", "checkout-postgres-replica-007-1"],
     );
     assert_shows(&mut scenario, &["1 down  1 degraded", "│ ✖ payments-api 0/2", "▲ checkout-postgres-replica-007 1/2"]);
-    assert_eq!(scenario.model.cluster.catalog_watch.counted, ["payments-api", "checkout-postgres-replica-007"]);
+    assert!(scenario.model.cluster.catalog_watch.all_instances.is_some());
 }
 
 #[test]

@@ -4,6 +4,7 @@ use console_fixture as fixture;
 use console_fixture::{
     AGENT, Scenario, assert_hides, assert_shows, checks, entry, instances, member, service_check, t, web,
 };
+use console_ui::messages::node_dump::NodeDump;
 use console_ui::messages::change_request::Response;
 use console_ui::messages::connection::Destination;
 use console_ui::messages::polled::Polled;
@@ -21,9 +22,10 @@ fn interest(scenario: &mut Scenario) -> Vec<CatalogWatch> {
     watched.map(|interest| CatalogWatch { agent: None, ..interest }).collect()
 }
 
-fn service_interest(service: &str, counted: &[&str]) -> CatalogWatch {
-    let counted = counted.iter().map(|name| (*name).to_owned()).collect();
-    CatalogWatch { service: Some(service.into()), counted, ..CatalogWatch::default() }
+/// The watch of the Services screen, as the model has its catalog now.
+fn service_interest(scenario: &Scenario, service: &str) -> CatalogWatch {
+    let all_instances = scenario.model.cluster.services.revision();
+    CatalogWatch { service: Some(service.into()), all_instances, ..CatalogWatch::default() }
 }
 
 /// The check by which Consul marks an instance in maintenance.
@@ -41,31 +43,35 @@ fn instance_status_is_the_worst_of_its_checks() {
         &mut scenario,
         &["✖ redis", "1   0   0   1  primary", "▲ web", "2   1   1   0  blue v1", "? queue", "?   ?   ?   ? "],
     );
+    let before = scenario.model.cluster.catalog_watch.all_instances;
     scenario.polled(590_100, Polled::Checks(vec![]));
     // The instances are requested again, because only a new response shows whether they were removed with their checks.
-    assert_eq!(interest(&mut scenario), [service_interest("api", &["queue", "redis", "web"])]);
+    assert_eq!(interest(&mut scenario), [service_interest(&scenario, "api")]);
+    assert!(scenario.model.cluster.catalog_watch.all_instances > before);
     scenario.polled(590_200, instances("web", vec![entry("db-1", "172.20.20.31", "web-2", 8080, &[], &[])]));
     assert_shows(&mut scenario, &["● web", "1   1   0   0  blue v1"]);
 }
 
 #[test]
-fn only_visible_services_are_requested() {
+fn all_instances_are_requested_once_while_their_screen_is_open() {
     let mut scenario = fixture::catalog();
-    assert_eq!(interest(&mut scenario), [], "the Overview requests no services");
+    assert_eq!(interest(&mut scenario), [], "the Overview has made its request");
     scenario.press("4");
-    let expected = service_interest("redis", &["queue"]);
-    assert_eq!(interest(&mut scenario), [expected]);
+    assert_eq!(interest(&mut scenario), [service_interest(&scenario, "redis")]);
     assert_eq!(interest(&mut scenario), [], "requested once");
     scenario.polled(590_100, instances("queue", vec![]));
-    assert_eq!(interest(&mut scenario), [service_interest("redis", &[])]);
+    scenario.polled(590_200, Polled::Checks(checks("warning", BAD)));
+    assert_eq!(interest(&mut scenario), [], "neither a response nor a change of health needs a new request");
     assert_shows(&mut scenario, &["queue"]);
     scenario.press("j");
-    assert_eq!(interest(&mut scenario), [service_interest("web", &[])]);
+    assert_eq!(interest(&mut scenario), [service_interest(&scenario, "web")]);
     scenario.press("1");
-    assert_eq!(
-        interest(&mut scenario),
-        [CatalogWatch { registrations_at: Some(ServerKind::Quorate), ..CatalogWatch::default() }]
-    );
+    let all_instances = scenario.model.cluster.services.revision();
+    let while_a_check_fails =
+        CatalogWatch { registrations_at: Some(ServerKind::Quorate), all_instances, ..CatalogWatch::default() };
+    assert_eq!(interest(&mut scenario), [while_a_check_fails]);
+    scenario.press("3");
+    assert_eq!(interest(&mut scenario), [CatalogWatch::default()]);
 }
 
 #[test]
@@ -327,14 +333,19 @@ fn history_covers_checks() {
 }
 
 #[test]
-fn ten_thousand_services_request_visible_rows_only() {
+fn ten_thousand_services_are_counted_from_one_response() {
     let mut scenario = fixture::three();
     let names = (0..10_000).map(|n| (format!("svc-{n:05}"), vec!["v1".to_owned()])).collect();
     scenario.polled(60_000, Polled::Services(names));
     scenario.press("4");
-    let asked = interest(&mut scenario);
-    assert!(asked.iter().all(|it| it.counted.len() <= 16), "{asked:?}");
-    assert_shows(&mut scenario, &["Services 10000", "svc-00000"]);
+    assert_shows(&mut scenario, &["Services 10000", "? svc-00000"]);
+    let instance = |n| serde_json::json!({"ID": format!("svc-{n:05}"), "Service": format!("svc-{n:05}")});
+    let node = serde_json::json!({"Node": "n", "Services": Vec::from_iter((0..10_000).map(instance))});
+    let dump: NodeDump = fixture::answer(serde_json::json!([node]));
+    scenario.polled(60_100, Polled::Checks(Vec::new()));
+    scenario.polled(60_200, Polled::AllInstances(dump.into_registrations()));
+    assert_shows(&mut scenario, &["● svc-00000"]);
+    assert!(scenario.model.cluster.services.rows().iter().all(|row| row.counts.is_some_and(|it| it.passing == 1)));
     scenario.press("G");
     assert_shows(&mut scenario, &["svc-09999", "Instances of svc-09999"]);
 }

@@ -156,7 +156,14 @@ impl ObjectKind {
 
     /// Whether the kind has a request that this cluster can answer.
     pub fn can_be_requested(&self, model: &Model) -> bool {
-        self.request.is_some_and(|request| !request.needs_acls || model.cluster.has_access_control())
+        self.request.is_some_and(|request| !request.needs_acls || model.cluster.may_hide_catalog())
+    }
+
+    /// The endpoints without which the verb of this kind cannot know its rows, while the kind's screen is open.
+    pub fn required_sources(&self, model: &Model) -> impl Iterator<Item = Source> {
+        let optional = self.verb.map_or(&[][..], |verb| verb.optional_sources);
+        let own = self.sources.iter().copied().filter(|source| !optional.contains(source));
+        own.chain(model.cluster.catalog_watch.lists.iter().copied().map(Source::List))
     }
 
     /// Whether the responses of this endpoint are the data of this kind.

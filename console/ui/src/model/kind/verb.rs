@@ -1,5 +1,6 @@
 //! The verb that prints the list of a kind for scripts.
 
+use crate::messages::Source;
 use crate::model::Model;
 
 #[derive(Clone, Copy)]
@@ -7,14 +8,15 @@ pub struct ListVerb {
     pub name: &'static str,
     /// The help of the verb. Its first line also stands in the list of verbs and in completions.
     pub help: &'static str,
-    /// Computes the verb's exit code from the model and from the exit code that `console status` would have: 0 is fine,
-    /// 2 degraded, 3 without a quorum or a leader.
+    /// Computes the verb's exit code from the rows that the filter admits, and from the exit code that `console status`
+    /// would have: 0 is fine, 2 degraded, 3 without a quorum or a leader.
     pub exit_code: fn(&Model, u8) -> u8,
-    /// Returns the permission that the token lacks, if that is why the list is empty. A kind with a `ListRequest` names
-    /// its permission in that request instead.
+    /// Returns the permission that the token lacks, if that is why the list is empty although no request was refused.
     pub missing_permission: fn(&Model) -> Option<&'static str>,
     /// A remark that the verb prints on standard error, if any.
     pub remark: fn(&Model) -> Option<&'static str>,
+    /// The sources of the kind that only add to its rows. The verb fails without any other.
+    pub optional_sources: &'static [Source],
     /// Columns that scripts rely on, although the screen hides them at first.
     pub extra_columns: &'static [&'static str],
     pub past: Option<PastRows>,
@@ -37,6 +39,7 @@ impl ListVerb {
             exit_code: |_, _| 0,
             missing_permission: |_| None,
             remark: |_| None,
+            optional_sources: &[],
             extra_columns: &[],
             past: None,
         }

@@ -30,7 +30,7 @@ use crate::subjects::catalog::nodes::CATALOG_NODES;
 use crate::table::table_state::TableState;
 
 pub static MEMBERS: ObjectKind = ObjectKind {
-    sources: &[Source::Members, Source::Coordinates, Source::Registrations],
+    sources: &[Source::Members, Source::Coordinates, Source::Registrations, Source::Checks],
     depends_on: |model, listing| match model.cluster.members.pool {
         Pool::Lan => *listing == Listing::Members,
         Pool::Wan => *listing == Listing::WanMembers,
@@ -59,14 +59,18 @@ pub static MEMBERS: ObjectKind = ObjectKind {
     command: |_| Some(("members", " -detailed".to_owned())),
     verb: Some(ListVerb {
         exit_code: |model, _| {
-            2 * u8::from(model.cluster.members.counts.failed + model.cluster.members.counts.suspect > 0)
+            let members = &model.cluster.members;
+            let mut printed = (0..members.shown()).filter_map(|at| members.shown_at(at));
+            if printed.any(|row| matches!(row.state.status, MemberStatus::Failed | MemberStatus::Suspect)) { 2 } else { 0 }
         },
         missing_permission: |model| model.cluster.sees_no_members().then_some("node:read"),
+        // The members matter most during an outage, in which the catalog may not answer.
+        optional_sources: &[Source::Coordinates, Source::Registrations, Source::Checks],
         extra_columns: &["build", "protocol"],
         ..ListVerb::new(
             "members",
             "list the members of the gossip pool\n\
-             Exit code: 0, 2 if one has failed or is suspected, 1 on an error.",
+             Exit code: 0, 2 if a listed one has failed or is suspected, 1 on an error.",
         )
     }),
     pane: PaneSpec {

@@ -25,10 +25,7 @@ const FIELDS: [&str; CHARTS.len() + 2] = {
 pub static METRICS: ObjectKind = ObjectKind {
     sources: &[Source::Metrics],
     sheet: |model| Some((&FIELDS, model.cluster.metrics.latest().map(metrics).collect())),
-    verb: Some(ListVerb {
-        missing_permission: |model| model.cluster.is_forbidden(Source::Metrics).then_some("agent:read"),
-        ..ListVerb::new("metrics", "list the latest figures of the servers")
-    }),
+    verb: Some(ListVerb::new("metrics", "list the latest figures of the servers")),
     pane: PaneSpec { draw: view::draw, ..PaneSpec::DEFAULT },
     ..ObjectKind::new(KindId::Metrics, Screen::Metrics, || t!("commit time, sync time, requests, memory"))
 };

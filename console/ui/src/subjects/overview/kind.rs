@@ -21,7 +21,6 @@ use crate::model::kind::object::Location;
 use crate::model::kind::pane::PaneSpec;
 use crate::model::kind::{ObjectKind, Open};
 use crate::model::{Model, pane_layout};
-use crate::observe::catalog;
 use crate::subjects::checks::kind::CHECKS;
 use crate::subjects::events::kind::EVENTS;
 use crate::subjects::members::kind::MEMBERS;
@@ -30,8 +29,9 @@ use crate::table::table_state::TableState;
 
 pub static ATTENTION: ObjectKind = ObjectKind {
     watch: |model, watch| {
-        if catalog::offers_instances(&model.cluster) {
-            watch.counted = model.cluster.services.unhealthy_to_count(&model.cluster.checks);
+        // A healthy catalog costs no request.
+        if model.cluster.checks.failing().next().is_some() {
+            watch.all_instances = model.cluster.services.revision();
         }
     },
     depends_on: |_, listing| matches!(listing, Listing::Members | Listing::Checks),

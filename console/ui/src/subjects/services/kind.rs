@@ -19,7 +19,6 @@ use crate::model::kind::pane::PaneSpec;
 use crate::model::kind::verb::ListVerb;
 use crate::model::kind::{ObjectKind, Open};
 use crate::model::pane_layout::Layout;
-use crate::observe::catalog;
 use crate::subjects::instances::kind::INSTANCES;
 use crate::table::list::SelectionMode;
 use crate::table::table_state::TableState;
@@ -28,17 +27,9 @@ use crate::table::table_state::TableState;
 const PROXY_FOR: &str = "proxy_for";
 
 pub static SERVICES: ObjectKind = ObjectKind {
-    sources: &[Source::Services, Source::Checks],
-    watch: |model, watch| {
-        if catalog::offers_instances(&model.cluster) {
-            watch.counted = model.cluster.services.services_to_count();
-            watch.counted.retain(|name| *name != model.cluster.instances.service);
-        }
-    },
-    depends_on: |model, listing| match listing {
-        Listing::Instances(service) => model.cluster.services.find(service).is_some(),
-        listing => *listing == Listing::Services,
-    },
+    sources: &[Source::Services, Source::Checks, Source::Instances],
+    watch: |model, watch| watch.all_instances = model.cluster.services.revision(),
+    depends_on: |_, listing| matches!(listing, Listing::Services | Listing::Kind(KindId::AllInstances)),
     list: Some(&ServiceRows),
     // The details of a service are its instances.
     open: Open::List(&INSTANCES),
@@ -51,13 +42,17 @@ pub static SERVICES: ObjectKind = ObjectKind {
     },
     command: |model| Some(("catalog nodes", format!(" -service={}", quoted(&model.cluster.services.selected()?.name)))),
     verb: Some(ListVerb {
-        exit_code: |model, _| 2 * u8::from(!model.cluster.services.rows().iter().all(|row| is_fine(model, row))),
+        exit_code: |model, _| {
+            let services = &model.cluster.services;
+            let mut printed = (0..services.shown()).filter_map(|at| services.shown_at(at));
+            if printed.all(|row| row.health == Some(Health::Passing)) { 0 } else { 2 }
+        },
         missing_permission: |model| model.cluster.sees_no_services().then_some("service:read"),
         extra_columns: &[PROXY_FOR],
         ..ListVerb::new(
             "services",
             "list the services with their instances by status\n\
-             Exit code: 0, 2 if one is not passing, 1 on an error.",
+             Exit code: 0, 2 if a listed one is not known to pass, 1 on an error.",
         )
     }),
     pane: PaneSpec {
@@ -214,9 +209,4 @@ fn urgency(service: &Service) -> u64 {
         Some(Health::Warning) => 2,
         Some(Health::Passing | Health::Other) | None => 3,
     }
-}
-
-fn is_fine(model: &Model, service: &Service) -> bool {
-    let is_hidden = service.counts.is_some() && model.cluster.counts_of(service).is_none();
-    service.health.is_none_or(|health| health == Health::Passing) && !is_hidden
 }
