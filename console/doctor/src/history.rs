@@ -9,11 +9,11 @@ use console_ui::messages::connection::AgentKind;
 use console_ui::model::Model;
 use console_ui::update::past;
 use shared_api::conditions;
-use shared_cluster::health::Health;
 use shared_diagnosis::{LogEntry, interruptions};
 use shared_events::{Body, CheckEvent, CheckStatus, Event, Level, MemberEvent, Pool};
 use shared_go::addr::host_port;
 use shared_i18n::t;
+use shared_lists::health::Health;
 
 use crate::survey::{Surveyed, prepend};
 

@@ -18,12 +18,12 @@ use console_ui::subjects::members::kind::MEMBERS;
 use console_ui::subjects::overview::attention;
 use console_ui::update::update;
 use shared_api::conditions::Kind;
-use shared_cluster::health::SERF_HEALTH;
 use shared_cluster::member::{is_server, is_up};
 use shared_cluster::server::ServerRole;
 use shared_diagnosis::{AgentFacts, FINDINGS_MAX, Finding, diagnose, merge_effects, passed_checks};
 use shared_events::consul_server::is_quorate;
 use shared_i18n::t;
+use shared_lists::health::SERF_HEALTH;
 use shared_time::WallTime;
 
 use crate::survey::{CONDITIONS, Depth, Omissions, Surveyed};

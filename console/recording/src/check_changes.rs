@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use console_ui::messages::check::CheckKey;
 use console_ui::messages::polled::Polled;
 use shared_api::health::HealthCheck;
-use shared_cluster::health::Health;
+use shared_lists::health::Health;
 use shared_time::WallTime;
 
 /// The average rate at which changes of checks may be written; `BURST_BYTES` is the most at once. Changes beyond that

@@ -11,6 +11,7 @@ use console_recording::recorded_model;
 use console_ui::cluster::PastEvents;
 use console_ui::messages::connection::AgentKind;
 use console_ui::messages::{KindId, Screen, Source};
+use console_ui::model::kind::lists::List;
 use console_ui::model::{Model, export};
 use console_ui::subjects::events::kind::{EVENT_ROWS, EVENTS};
 use console_ui::table::filter::Filter;
@@ -24,6 +25,9 @@ use crate::tables::{arrange, format, set_filter};
 pub(crate) fn follow_events(target: &Target, recordings: &[PathBuf], filter: Filter, is_json: bool) -> Result<()> {
     let mut observer = observe_events(target, recordings)?;
     set_filter(&mut observer.model, &EVENTS, filter)?;
+    if let Some(field) = &EVENT_ROWS.settings(&observer.model).filter.unknown_field {
+        remark(&format!("--filter has the unknown field {field:?}, so that term is searched as text"));
+    }
     while write_new_events(&mut observer.model, is_json).is_ok() {
         observer.follow();
     }

@@ -9,11 +9,11 @@ use console_client::session::headless::{Observer, Target};
 use console_ui::model::{Model, discovery};
 use console_ui::subjects::members::kind::MEMBERS;
 use serde_json::{Value, json};
-use shared_cluster::member::status_word;
 use shared_cluster::quorum::{Quorum, Verdict, lone_voter};
 use shared_cluster::server::ServerRole;
 use shared_cluster::wording::{self, verdict_line};
 use shared_go::addr::host_optional_port;
+use shared_lists::rows::node::status_word;
 use shared_text::format;
 
 /// The output of a verb and its exit code.

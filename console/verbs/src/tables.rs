@@ -14,40 +14,43 @@ use console_ui::model::kind::verb::{ListVerb, PastRows};
 use console_ui::model::kind::{ObjectKind, lists};
 use console_ui::table::filter::Filter;
 use console_ui::table::list::SelectionMode;
-use shared_text::row_filter::{RowFilter, TEXT_MAX};
+use shared_lists::field::usual_names;
+use shared_lists::filter::TEXT_MAX;
 
 use crate::events::observe_events;
 use crate::output::remark;
 use crate::status::{Report, exit_code};
 
-/// Parses the value of `--filter`. The screen ignores a faulty term, since the user may be typing; a script must not.
+/// Parses the value of `--filter`. Its terms are judged by [`set_filter`], which knows the list.
 pub fn parse_filter(text: &str) -> Result<Filter> {
     let mut filter = Filter::default();
     if !filter.paste(text) {
         bail!("--filter is longer than {TEXT_MAX} bytes");
     }
-    if let Some(error) = &filter.error {
-        bail!("--filter has an invalid regular expression: {error}");
-    }
-    let has_no_value = |word: &&str| !word.eq_ignore_ascii_case("or") && !RowFilter::parse(*word).is_active();
-    if let Some(word) = text.split_whitespace().find(has_no_value) {
-        bail!("--filter needs a value after {word:?}");
-    }
-    if !filter.is_active() {
+    if text.trim().is_empty() {
         bail!("--filter needs a text, or a condition such as field=value");
     }
     Ok(filter)
 }
 
-/// Fails if the filter names a field that the list lacks.
-pub(crate) fn set_filter(model: &mut Model, kind: &'static ObjectKind, filter: Filter) -> Result<()> {
+/// Gives the list its filter. A screen ignores a faulty term, since the user may be typing; a script must fail.
+pub(crate) fn set_filter(model: &mut Model, kind: &'static ObjectKind, mut filter: Filter) -> Result<()> {
     let Some(list) = kind.list else { return Ok(()) };
-    if let Some(field) = filter.fields().flatten().find(|field| !list.has_field(model, field)) {
-        let named = list.choices(model).into_iter().map(|column| list.name(model, column));
-        bail!("--filter has the unknown field {field:?}; the fields are {}", named.collect::<Vec<_>>().join(", "));
+    filter.set_fields(list.fields(model));
+    if let Some(error) = &filter.error {
+        bail!("--filter: {error}");
     }
     list.change(model).filter = filter;
     Ok(())
+}
+
+/// Fails if the filter has what looks like a condition on a field that the list lacks, and no row has it as a text.
+fn check_fields(model: &Model, kind: &'static ObjectKind) -> Result<()> {
+    let Some(list) = kind.list.filter(|list| list.len(model) == 0) else { return Ok(()) };
+    let filter = &list.settings(model).filter;
+    let Some(field) = &filter.unknown_field else { return Ok(()) };
+    let fields = usual_names(filter.fields()).join(", ");
+    bail!("--filter matches no row, and has the unknown field {field:?}; the fields are {fields}")
 }
 
 /// Reports a list once. `recordings` may know elections and events that the agent
@@ -89,6 +92,7 @@ pub fn report(
     // The fields that are named after data, such as voters, are known once the rows are arranged.
     set_filter(&mut model, kind, filter)?;
     arrange(&mut model, kind);
+    check_fields(&model, kind)?;
     let mut text = export::of_kind(&model, kind, format(is_json)).unwrap_or_default();
     let mut code = (verb.exit_code)(&model, status_code);
     match refused.map(Source::permission).or_else(|| (verb.missing_permission)(&model)) {

@@ -14,7 +14,7 @@ pub mod datacenter;
 pub mod debug_config;
 pub mod dependents;
 pub mod election;
-pub mod health;
+pub mod flapping;
 pub mod impact;
 pub mod inquiry;
 pub mod leadership;

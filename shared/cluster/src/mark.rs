@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use shared_api::conditions::Severity;
 use shared_events::{MemberStatus, Role};
+use shared_lists::health::{HealthCounts, ServiceState};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Mark {
@@ -54,6 +55,20 @@ impl From<MemberStatus> for Mark {
             MemberStatus::Suspect | MemberStatus::Leaving => Self::Suspect,
             MemberStatus::Left => Self::Quiet,
             MemberStatus::Failed => Self::Failed,
+        }
+    }
+}
+
+/// The mark of a service with these instances.
+impl From<HealthCounts> for Mark {
+    fn from(counts: HealthCounts) -> Self {
+        match counts.state() {
+            Some(ServiceState::Down) => Self::Failed,
+            Some(ServiceState::Degraded) => Self::Warning,
+            Some(ServiceState::Passing) => Self::Good,
+            Some(ServiceState::Unknown) => Self::Unknown,
+            // A service without instances disappears from the catalog soon.
+            None => Self::Quiet,
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Words and rules for gossip members.
+//! Rules for gossip members.
 
 use shared_events::{MemberState, MemberStatus};
 
@@ -19,15 +19,5 @@ pub fn kind(state: &MemberState) -> &str {
         Some("node") => "client",
         Some(other) => other,
         None => "?",
-    }
-}
-
-pub fn status_word(status: MemberStatus) -> &'static str {
-    match status {
-        MemberStatus::Alive => "alive",
-        MemberStatus::Suspect => "suspect",
-        MemberStatus::Leaving => "leaving",
-        MemberStatus::Left => "left",
-        MemberStatus::Failed => "failed",
     }
 }

@@ -9,9 +9,9 @@ use serde::{Deserialize, Serialize};
 use shared_api::health::{HealthCheck, ServiceEntry};
 use shared_api::session::Session;
 use shared_i18n::t;
+use shared_lists::health::{Health, SERVER_SERVICE};
 use shared_text::format;
 
-use crate::health::{Health, SERVER_SERVICE};
 use crate::locks;
 use crate::mark::Mark;
 use crate::operation::Confirmation;

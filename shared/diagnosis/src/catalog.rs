@@ -4,10 +4,10 @@ use std::collections::HashMap;
 
 use shared_api::conditions::Kind;
 use shared_cluster::change_request::quoted;
-use shared_cluster::health::SERVER_SERVICE;
 use shared_events::MemberStatus;
 use shared_events::consul_server::is_quorate;
 use shared_i18n::t;
+use shared_lists::health::SERVER_SERVICE;
 use shared_text::format;
 
 use super::Severity::{Advice, Warning};

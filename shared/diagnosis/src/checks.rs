@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use shared_api::changes::{self, Action};
 use shared_api::conditions::Kind;
 use shared_cluster::change_request::quoted;
-use shared_cluster::health::{Health, SERF_HEALTH, is_maintenance};
 use shared_cluster::mark::Mark;
 use shared_cluster::wording;
 use shared_events::MemberStatus;
 use shared_events::consul_server::is_quorate;
 use shared_i18n::t;
+use shared_lists::health::{Health, SERF_HEALTH, is_maintenance};
 
 use super::Severity::{Advice, Warning};
 use super::losses::Loss;
@@ -64,7 +64,7 @@ impl CheckReport<'_> {
             _ if self.may_have_deferred_output(facts) => t!("critical, reason only at its agent").to_owned(),
             _ if self.awaits_result() => t!("has not passed yet").to_owned(),
             "" => t!("{status}, without output", status = self.health.word()),
-            output => wording::check_output::reason(output),
+            output => shared_lists::check_output::reason(output),
         }
     }
 

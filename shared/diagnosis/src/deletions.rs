@@ -44,7 +44,7 @@ fn losses<'a>(facts: &Facts<'a>) -> Vec<&'a Change> {
     let is_loss = |change: &&Change| match change.object.kind {
         Kind::Service => services.as_ref().is_some_and(|all| !all.contains(&change.object.name.to_lowercase())),
         Kind::Check => {
-            !owners.contains(&owner(&change.object)) && !shared_cluster::health::is_maintenance(&change.object.id)
+            !owners.contains(&owner(&change.object)) && !shared_lists::health::is_maintenance(&change.object.id)
         }
         Kind::Key => change.object.id.ends_with('/') || keys_by_command.get(&change.index) > Some(&1),
         Kind::Token => change.author.as_ref().is_some_and(|author| author.accessor_id != change.object.id),

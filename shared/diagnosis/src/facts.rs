@@ -10,13 +10,13 @@ use shared_api::top::Top;
 use shared_cluster::datacenter::Datacenter;
 use shared_cluster::debug_config::DebugConfig;
 use shared_cluster::election::ElectionLog;
-use shared_cluster::health::{Health, SERVER_SERVICE};
 use shared_cluster::quorum::Verdict;
 use shared_cluster::raft::ObservedRaft;
 use shared_cluster::registration::Unregistered;
 use shared_cluster::server::ServerRow;
 use shared_events::consul_server::is_quorate;
 use shared_events::{CertificateExpiry, MemberState, MemberStatus, Protection};
+use shared_lists::health::{Health, SERVER_SERVICE};
 use shared_time::WallTime;
 
 /// What a front end knows about a cluster.

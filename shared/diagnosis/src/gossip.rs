@@ -5,13 +5,14 @@ use std::net::IpAddr;
 
 use shared_api::conditions::Kind;
 use shared_cluster::change_request::quoted;
-use shared_cluster::health::Health;
 use shared_cluster::mark::Mark;
-use shared_cluster::member::{is_server, is_up, kind, status_word};
+use shared_cluster::member::{is_server, is_up, kind};
 use shared_cluster::server::ServerRole;
 use shared_events::consul_server::{is_quorate, program};
 use shared_events::{MemberState, MemberStatus};
 use shared_i18n::t;
+use shared_lists::health::Health;
+use shared_lists::rows::node::status_word;
 
 use super::Severity::{Advice, Warning};
 use super::losses::Loss;

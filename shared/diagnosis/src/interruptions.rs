@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use shared_api::changes::{Action, Kind, RecentChanges};
 use shared_cluster::election::Outcome;
-use shared_cluster::health::is_maintenance;
 use shared_events::consul_server::is_quorate;
 use shared_events::{
     AgentEvent, Body, CheckEvent, CheckStatus, Event, LockEvent, MemberEvent, MemberReport, MemberStatus, Pool,
     SessionEnd, SessionEvent, SessionIdentity,
 };
 use shared_i18n::t;
+use shared_lists::health::is_maintenance;
 use shared_text::format;
 use shared_time::WallTime;
 

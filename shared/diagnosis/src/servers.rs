@@ -3,11 +3,12 @@
 use shared_api::conditions::Kind;
 use shared_cluster::change_request::quoted;
 use shared_cluster::mark::Mark;
-use shared_cluster::member::{is_server, is_up, status_word};
+use shared_cluster::member::{is_server, is_up};
 use shared_cluster::quorum::Verdict;
 use shared_cluster::server::{ServerRole, ServerRow};
 use shared_events::{MemberState, MemberStatus};
 use shared_i18n::t;
+use shared_lists::rows::node::status_word;
 
 use super::Severity::{Advice, Critical, Warning};
 use super::losses::Loss;

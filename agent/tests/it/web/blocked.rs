@@ -43,6 +43,9 @@ fn no_page_shows_or_changes_a_blocked_key() {
         let page = eventually(page, || show(&agent, page).body, |body| body.contains("open-000"));
         assert!(!page.contains("hush"), "{page}");
     }
+    for (filter, is_found) in [("locks%3D4", true), ("hush", false), ("key~hush", false)] {
+        assert_eq!(show(&agent, &format!("sessions?filter={filter}")).body.contains(session), is_found, "{filter}");
+    }
     let first = show(&agent, "kv/app/").body;
     let second = show(&agent, "kv/app/?page=2").body;
     assert!(first.contains("open-098") && !first.contains("open-099"), "{first}");

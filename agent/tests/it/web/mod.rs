@@ -6,6 +6,7 @@ mod blocked;
 mod browser;
 mod changes;
 mod cluster;
+mod filters;
 mod history;
 mod impact;
 mod layout;

@@ -11,7 +11,7 @@ use serde_json::Value;
 use shared_api::agent::AgentMember;
 use shared_api::catalog::Node;
 use shared_client::{Client, Error};
-use shared_cluster::health::SERF_HEALTH;
+use shared_lists::health::SERF_HEALTH;
 
 use super::member_status::{ALIVE, FAILED};
 

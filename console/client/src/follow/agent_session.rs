@@ -229,7 +229,11 @@ impl AgentSession {
     }
 
     /// Sends a request, and turns a response with an unsuccessful status into an error.
-    fn send_checked<'a>(&'a self, request: Request<'a>, limit: Duration) -> BoxFuture<'a, Result<Answer, RequestError>> {
+    fn send_checked<'a>(
+        &'a self,
+        request: Request<'a>,
+        limit: Duration,
+    ) -> BoxFuture<'a, Result<Answer, RequestError>> {
         async move {
             let answer = self.send(request.within(limit)).await?;
             match answer.status() {

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use futures_util::future::join_all;
-use shared_cluster::health::{Health, SERVER_SERVICE};
 use shared_diagnosis::{AddressFault, BadAddress};
 use shared_i18n::t;
+use shared_lists::health::{Health, SERVER_SERVICE};
 
 use super::agent::Contact;
 use super::census::catalog::{self, Node};

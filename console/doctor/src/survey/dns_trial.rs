@@ -7,9 +7,9 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use shared_api::self_test::{DNS_SERVICES_MAX, DnsAnswer};
 use shared_cluster::debug_config::DebugConfig;
-use shared_cluster::health::Health;
 use shared_diagnosis::{DnsMismatch, DnsTrial, is_dns_label};
 use shared_i18n::t;
+use shared_lists::health::Health;
 use tokio::time::{Instant, sleep};
 
 use super::agent::Contact;

@@ -8,8 +8,8 @@ use futures_util::{StreamExt, stream};
 use hickory_proto::op::Message;
 use hickory_proto::rr::{RData, Record, RecordType};
 use shared_api::self_test::{DNS_PATH, DnsAnswer};
-use shared_cluster::health::SERVER_SERVICE;
 use shared_i18n::t;
+use shared_lists::health::SERVER_SERVICE;
 use tokio::net::UdpSocket;
 use tokio::time::{timeout, timeout_at};
 

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use shared_cluster::health::{Health, is_maintenance, maintenance_id};
+use shared_lists::health::{Health, is_maintenance, maintenance_id};
 use shared_time::WallTime;
 
 use crate::messages::check::{Check, CheckDefinition, CheckKey};

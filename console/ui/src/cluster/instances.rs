@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use shared_cluster::health::{Health, is_maintenance};
+use shared_lists::health::{Health, is_maintenance};
 use shared_time::WallTime;
 
 use super::checks::Checks;
@@ -160,7 +160,7 @@ mod tests {
 
     use super::*;
     use crate::messages::check::CheckDefinition;
-    use shared_cluster::health::Health;
+    use shared_lists::health::Health;
     use std::collections::BTreeMap;
 
     #[test]
@@ -192,6 +192,7 @@ mod tests {
             port: 0,
             tags: Vec::new(),
             meta: BTreeMap::new(),
+            node_meta: BTreeMap::new(),
             weights: (1, 1),
             tag_override: false,
             checks: vec![InstanceCheck {

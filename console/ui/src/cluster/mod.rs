@@ -29,12 +29,12 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use shared_api::conditions::Conditions;
-use shared_cluster::health::HealthCounts;
 use shared_cluster::impact::Impact;
 use shared_cluster::quorum::Verdict;
 use shared_cluster::server::ServerRow;
 use shared_cluster::shell::Shell;
 use shared_events::{Event, Pool};
+use shared_lists::health::HealthCounts;
 use shared_time::WallTime;
 
 use self::agent::Agent;

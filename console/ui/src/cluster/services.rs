@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use shared_cluster::health::{Health, HealthCounts};
+use shared_lists::health::{Health, HealthCounts};
 
 use super::checks::Checks;
 use crate::messages::check::Check;
@@ -99,6 +99,8 @@ pub struct Services {
     pub has_sidecars: bool,
     /// Whether sidecars are folded into their services, and have rows of their own only if they fail.
     pub are_sidecars_folded: bool,
+    /// Derived: the services that a filter about nodes admits, each with the instances that it selects.
+    pub selection: Option<HashMap<String, HealthCounts>>,
 }
 
 impl Services {
@@ -245,7 +247,8 @@ mod tests {
         }
         let all = [("same", 1), ("grown", 2), ("unread", 3), ("unlisted", 4)];
         let changed = services.diff(all.map(|(name, count)| (name.to_owned(), on_nodes(count))).into());
-        let counts: Vec<_> = changed.iter().map(|(name, rows)| (name.as_str(), rows.as_ref().map(|it| it.len()))).collect();
+        let counts: Vec<_> =
+            changed.iter().map(|(name, rows)| (name.as_str(), rows.as_ref().map(|it| it.len()))).collect();
         assert_eq!(counts, [("grown", Some(2)), ("hidden", None), ("unread", Some(3))]);
     }
 }

@@ -4,10 +4,10 @@
 
 use shared_cluster::change_request::quoted;
 use shared_cluster::inquiry::Question;
-use shared_cluster::member::status_word;
 use shared_cluster::operation::{OperationKind, Task};
 use shared_events::MemberStatus;
 use shared_i18n::{t, translate};
+use shared_lists::rows::node::status_word;
 
 use super::operations::without_keys;
 use super::{Binding, Group, Scope, TABLE, Valid, key_name};

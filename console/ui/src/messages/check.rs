@@ -2,8 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 use shared_api::health::HealthCheck;
-use shared_cluster::health::{Health, is_flapping, is_maintenance};
-use shared_cluster::wording::check_output;
+use shared_cluster::flapping::is_flapping;
+use shared_lists::check_output;
+use shared_lists::health::{Health, is_maintenance};
 use shared_time::WallTime;
 
 use super::check_history::{CheckHistory, SPAN_US};

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
-use shared_cluster::health::Health;
+use shared_lists::health::Health;
 use shared_time::WallTime;
 
 /// The number of cells in the displayed history of a check. Together they cover `SPAN_US`.

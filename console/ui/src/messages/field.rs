@@ -1,9 +1,9 @@
 //! A field in the details of an object. It has a status, and may link to another object.
 
 use serde::{Deserialize, Serialize};
-use shared_cluster::health::Health;
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
+use shared_lists::health::Health;
 
 use super::object::ObjectRef;
 

@@ -7,10 +7,10 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use shared_api::health::HealthCheck;
-use shared_cluster::health::{Health, is_maintenance};
-use shared_cluster::wording::check_output;
 use shared_go::addr::host_optional_port;
 use shared_i18n::t;
+use shared_lists::check_output;
+use shared_lists::health::{Health, is_maintenance};
 
 use super::check::{Check, CheckDefinition};
 use super::polled::InstanceEntry;
@@ -63,6 +63,8 @@ pub struct Instance {
     pub port: u64,
     pub tags: Vec<String>,
     pub meta: BTreeMap<String, String>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub node_meta: BTreeMap<String, String>,
     /// DNS weights while passing and while warning.
     pub weights: (u64, u64),
     pub tag_override: bool,
@@ -146,38 +148,39 @@ pub type InstanceKey = (String, String);
 pub type Registrations = Arc<Vec<Instance>>;
 
 impl From<InstanceEntry> for Instance {
-fn from(entry: InstanceEntry) -> Self {
-    let InstanceEntry { node, service, checks } = entry;
-    let address = if service.address.is_empty() { node.address.clone() } else { service.address };
-    Self {
-        node: node.node,
-        node_address: node.address,
-        id: service.id,
-        address,
-        port: service.port,
-        tags: service.tags.unwrap_or_default(),
-        meta: service.meta.unwrap_or_default(),
-        weights: (service.weights.passing, service.weights.warning),
-        tag_override: service.enable_tag_override,
-        checks: checks.unwrap_or_default().into_iter().map(InstanceCheck::from).collect(),
+    fn from(entry: InstanceEntry) -> Self {
+        let InstanceEntry { node, service, checks } = entry;
+        let address = if service.address.is_empty() { node.address.clone() } else { service.address };
+        Self {
+            node: node.node,
+            node_address: node.address,
+            id: service.id,
+            address,
+            port: service.port,
+            tags: service.tags.unwrap_or_default(),
+            meta: service.meta.unwrap_or_default(),
+            node_meta: node.meta.unwrap_or_default(),
+            weights: (service.weights.passing, service.weights.warning),
+            tag_override: service.enable_tag_override,
+            checks: checks.unwrap_or_default().into_iter().map(InstanceCheck::from).collect(),
+        }
     }
-}
 }
 
 impl From<HealthCheck> for InstanceCheck {
-fn from(check: HealthCheck) -> Self {
-    Self {
-        definition: definition(&serde_json::from_str(&check.definition.0).unwrap_or_default()),
-        id: check.check_id,
-        name: check.name,
-        is_node_check: check.service_id.is_empty(),
-        kind: check.kind,
-        health: Health::parse(&check.status),
-        status: check.status,
-        output: check_output::masked(&check.output),
-        notes: check.notes,
+    fn from(check: HealthCheck) -> Self {
+        Self {
+            definition: definition(&serde_json::from_str(&check.definition.0).unwrap_or_default()),
+            id: check.check_id,
+            name: check.name,
+            is_node_check: check.service_id.is_empty(),
+            kind: check.kind,
+            health: Health::parse(&check.status),
+            status: check.status,
+            output: check_output::masked(&check.output),
+            notes: check.notes,
+        }
     }
-}
 }
 
 /// Check definition from the catalog. Consul 1.8 stores none there.
@@ -200,4 +203,3 @@ fn definition(definition: &Value) -> CheckDefinition {
         deregister_ms: ms("DeregisterCriticalServiceAfter"),
     }
 }
-

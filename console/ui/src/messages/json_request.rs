@@ -3,8 +3,8 @@
 use console_plan::document::secrets;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use shared_cluster::wording::check_output;
 use shared_i18n::t;
+use shared_lists::check_output;
 
 pub(crate) const LINES_MAX: usize = 2_000;
 

@@ -199,6 +199,8 @@ pub struct InstanceEntry {
 pub struct EntryNode {
     pub node: String,
     pub address: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub meta: Option<BTreeMap<String, String>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,11 +4,12 @@ use std::borrow::Cow;
 
 use serde_json::{Map, Number, Value as Json};
 use shared_go::addr::host_optional_port;
+use shared_lists::value::{Value, pairs};
 use shared_text::format;
 
 use super::Model;
 use super::kind::ObjectKind;
-use super::kind::column::Value;
+use super::kind::column::cell_text;
 use super::kind::lists::List;
 use crate::text::text_width;
 
@@ -105,7 +106,7 @@ pub fn line(model: &Model, list: &dyn List, at: usize, format: Format) -> String
     match format {
         Format::Json => object(model, list, &columns, at).to_string(),
         _ => {
-            let cells = columns.iter().map(|column| list.value(model, at, *column).text(model));
+            let cells = columns.iter().map(|column| cell_text(model, &list.value(model, at, *column)));
             let cells: Vec<String> = cells.filter(|text| !text.is_empty()).map(|text| clean(&text)).collect();
             cells.join("  ")
         }
@@ -127,7 +128,7 @@ fn of_list(model: &Model, kind: &'static ObjectKind, format: Format) -> Option<S
 }
 
 fn plain(model: &Model, list: &dyn List, columns: &[usize]) -> String {
-    let cell = |at: usize, column: usize| clean(&list.value(model, at, column).text(model));
+    let cell = |at: usize, column: usize| clean(&cell_text(model, &list.value(model, at, column)));
     let head: Vec<String> = columns.iter().map(|column| list.name(model, *column).to_uppercase()).collect();
     let rows = positions(model, list).map(|at| columns.iter().map(|column| cell(at, *column)).collect());
     text_width::table(&std::iter::once(head).chain(rows).collect::<Vec<_>>())
@@ -139,7 +140,12 @@ fn json(model: &Model, list: &dyn List, columns: &[usize]) -> String {
 }
 
 fn object(model: &Model, list: &dyn List, columns: &[usize], at: usize) -> Json {
-    let value = |column: &usize| (field(model, list, *column), to_json(list.value(model, at, *column)));
+    let headings = list.headings();
+    let value = |column: &usize| {
+        let value = list.value(model, at, *column);
+        let value = if headings[*column].is_joined { exact_text(model, value).into() } else { value };
+        (field(model, list, *column), to_json(value))
+    };
     Json::Object(columns.iter().map(value).collect::<Map<_, _>>())
 }
 
@@ -152,9 +158,11 @@ fn field(model: &Model, list: &dyn List, column: usize) -> String {
 /// A cell as JSON. Times become absolute, durations become milliseconds, and unknown values become `null`.
 fn to_json(value: Value<'_>) -> Json {
     match value {
-        Value::Text(text) => Json::String(text.into_owned()),
-        Value::Texts(texts) => texts.iter().cloned().map(Json::String).collect(),
-        Value::Count(n) | Value::Millis(n) | Value::Bar(n, _) => n.into(),
+        Value::Name(text) | Value::Text(text) => Json::String(text.into_owned()),
+        Value::Status(text, _) | Value::Span(text) => text.into(),
+        Value::Names(names) => names.into_iter().collect(),
+        Value::Pairs(map) => pairs(map).collect(),
+        Value::Count(n) | Value::Bytes(n) | Value::Millis(n) | Value::Bar(n, _) => n.into(),
         Value::Micros(us) => Number::from_f64(us as f64 / 1_000.0).map_or(Json::Null, Json::Number),
         Value::Address(host, port) => Json::String(host_optional_port(host, port)),
         Value::Age(at) | Value::Clock(at) | Value::DateTime(at) => Json::String(at.to_string()),
@@ -165,11 +173,21 @@ fn to_json(value: Value<'_>) -> Json {
     }
 }
 
+/// The text of a value for a program: names are as they are, without quotes or escapes.
+pub(crate) fn exact_text(model: &Model, value: Value<'_>) -> String {
+    match value {
+        Value::Name(name) => name.into_owned(),
+        Value::Status(text, _) | Value::Span(text) => text.to_owned(),
+        Value::Names(names) => names.join(" "),
+        Value::Pairs(map) => pairs(map).collect::<Vec<_>>().join(" "),
+        value => cell_text(model, &value).into_owned(),
+    }
+}
+
 fn csv(model: &Model, list: &dyn List, columns: &[usize]) -> String {
     let cell = |at: usize, column: usize| match list.value(model, at, column) {
         Value::Unknown | Value::AgeOver(_) => "?".to_owned(),
-        Value::Texts(texts) => texts.join(" "),
-        value @ Value::History(_) => value.text(model).into_owned(),
+        value @ (Value::Names(_) | Value::Pairs(_) | Value::History(_)) => exact_text(model, value),
         value => match to_json(value) {
             Json::Null => String::new(),
             Json::String(text) => text,

@@ -33,6 +33,7 @@ use activity::Activity;
 use operation::Operations;
 use place::{Overlay, Place};
 use shared_cluster::quorum::Verdict;
+use shared_lists::value::Now;
 use shared_time::WallTime;
 
 use self::alert_settings::AlertSettings;
@@ -187,6 +188,11 @@ impl Model {
     /// Name of the pinned node, or of the node of the selected row.
     pub fn selected_node(&self) -> Option<String> {
         self.place.pinned_node.clone().or_else(|| self.focused().node(self))
+    }
+
+    /// The time and time zone for the texts of values.
+    pub fn reader_now(&self) -> Now {
+        Now { at: self.cluster.now, utc_offset_s: self.setup.utc_offset_s }
     }
 
     /// Filter of the focused pane, if it has one.

@@ -3,10 +3,10 @@
 //! A step names one key and one node. It is complete when that node has the fault and the cluster has reacted to it.
 //! After any other fault the guide waits until the operator has removed it.
 
-use shared_cluster::health::Health;
 use shared_cluster::operation::OperationKind;
 use shared_cluster::quorum::Verdict;
 use shared_i18n::t;
+use shared_lists::health::Health;
 use shared_time::WallTime;
 
 use super::Model;

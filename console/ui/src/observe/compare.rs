@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use shared_cluster::member::status_word;
+use shared_lists::rows::node::status_word;
 use shared_time::WallTime;
 
 use crate::cluster::Cluster;

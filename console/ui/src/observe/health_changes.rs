@@ -4,12 +4,12 @@
 use std::collections::HashSet;
 
 use shared_api::changes::{HealthChange, HealthChanges, WINDOW_US};
-use shared_cluster::health::{Health, SERF_HEALTH, is_maintenance};
 use shared_cluster::mark::Mark;
-use shared_cluster::member::status_word;
 use shared_cluster::wording::{check_mark, event_text};
 use shared_events::{Level, MemberStatus};
 use shared_i18n::{t, translate};
+use shared_lists::health::{Health, SERF_HEALTH, is_maintenance};
+use shared_lists::rows::node::status_word;
 use shared_time::WallTime;
 
 use super::log_entries::{self, Missing, StatusChange};

@@ -1,13 +1,14 @@
 //! Log entries and changes of the cluster that event stream, polling and log lines have in common.
 
 use shared_cluster::election::{Election, Outcome, Vote};
-use shared_cluster::health::Health;
 use shared_cluster::mark::Mark;
 use shared_cluster::raft::Peer;
 use shared_cluster::timeline::Phase;
-use shared_cluster::wording::{self, check_output, election_text, event_text};
+use shared_cluster::wording::{self, election_text, event_text};
 use shared_events::{ElectionRecord, ElectionResult, Level, MemberState, Pool};
 use shared_i18n::t;
+use shared_lists::check_output;
+use shared_lists::health::Health;
 use shared_text::format;
 use shared_time::WallTime;
 

@@ -2,10 +2,11 @@
 //! history in the same words.
 
 use shared_cluster::mark::Mark;
-use shared_cluster::member::{self, status_word};
+use shared_cluster::member;
 use shared_cluster::wording::member_text::{self, MemberChangeText, pool_suffix};
 use shared_events::{Cause, MemberEvent, MemberReport, MemberState, MemberStatus, Pool, Provenance};
 use shared_i18n::t;
+use shared_lists::rows::node::status_word;
 use shared_time::WallTime;
 
 use super::{leadership, log_entries};

@@ -3,9 +3,9 @@
 //! A log covers only its own agent. Of agents that are not in use, only elections, suspicions and problems are taken.
 
 use shared_cluster::mark::Mark;
-use shared_cluster::member::status_word;
 use shared_events::{Level, MemberStatus, Pool};
 use shared_i18n::t;
+use shared_lists::rows::node::status_word;
 use shared_time::WallTime;
 
 use super::log_elections::{self, Reporter};

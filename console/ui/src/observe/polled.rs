@@ -23,6 +23,7 @@ use crate::cluster::keys::Holder;
 use crate::cluster::member::serf_status;
 use crate::cluster::metrics::INTERVAL_S;
 use crate::cluster::raft::raft_metrics::{AutopilotLimits, LogSyncTimes};
+use crate::messages::KindId;
 use crate::messages::changes::Report;
 use crate::messages::connection::{AgentId, AgentKind, Identity};
 use crate::messages::polled::{CheckRow, Polled, Sample, SessionEntry};
@@ -101,7 +102,13 @@ pub(crate) fn polled(cluster: &mut Cluster, agent: AgentId, at: WallTime, polled
             metrics(cluster, agent, at, sample);
         }
         Polled::Changes(report) => changes(cluster, at, report),
-        Polled::List(response) => cluster.resources.set(response),
+        Polled::List(response) => {
+            // A filter of services can select among all instances.
+            if response.kind == KindId::AllInstances {
+                cluster.services.table.invalidate();
+            }
+            cluster.resources.set(response);
+        }
         Polled::View(view) => compare::reported(cluster, agent, at, *view),
         Polled::AgentChecks { node, checks } => catalog::agent_checks(cluster, &node, &checks),
         Polled::Keys { folder, names } => cluster.private.keys.set_names(&folder, names),

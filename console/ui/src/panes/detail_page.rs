@@ -2,10 +2,10 @@
 
 use std::ops::Range;
 
-use shared_cluster::health::Health;
 use shared_cluster::mark::Mark;
 use shared_cluster::wording;
 use shared_i18n::t;
+use shared_lists::health::Health;
 use shared_text::format;
 
 use super::popup;

@@ -4,8 +4,11 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
+use shared_lists::field::usual_names;
+use shared_lists::filter::Error;
 use shared_text::format;
 
+use crate::model::Model;
 use crate::model::kind::ObjectKind;
 use crate::model::kind::lists::List;
 use crate::model::scene::Scene;
@@ -26,7 +29,7 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer, kind: &'stati
         pieces.extend(text_field::pieces(theme, Part::Text, &filter.text, filter.open.then_some(filter.cursor), room));
         if filter.text.is_empty() {
             let time = if list.is_chronological() { t!("; 02:25 or 5m goes to that time") } else { "" };
-            let fields = fields(list);
+            let fields = fields(model, list);
             let text = t!("text, !text, field=value, field~regex, or{time}; fields: {fields}", time, fields);
             pieces.push(piece(format!("  {text}"), theme.part(Part::Faint)));
         }
@@ -34,12 +37,8 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer, kind: &'stati
             let text = t!("goes to {time}", time = format::clock(time, model.setup.utc_offset_s));
             pieces.push(piece(format!("   {text}"), theme.part(Part::Faint)));
         }
-        let unknown = filter.fields().flatten().find(|field| !list.has_field(model, field));
-        if let Some(error) = &filter.error {
-            pieces.push(piece(format!("   {}", t!("regex: {error}", error)), theme.mark(Mark::Warning)));
-        } else if let Some(field) = unknown {
-            let text = t!("unknown field {field}; fields: {fields}", field, fields = fields(list));
-            pieces.push(piece(format!("   {text}"), theme.mark(Mark::Warning)));
+        if let Some(problem) = problem(model, list) {
+            pieces.push(piece(format!("   {problem}"), theme.mark(Mark::Warning)));
         }
     }
     let taken = line(buf, area, &pieces, scene.ellipsis());
@@ -47,8 +46,20 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer, kind: &'stati
     line_right(buf, rest, summary);
 }
 
-fn fields(list: &dyn List) -> String {
-    let mut fields = list.fields();
-    fields.dedup();
-    fields.join(" ")
+/// Why a term of the filter does not apply, or the fields if no row matches what looks like a condition.
+pub(super) fn problem(model: &Model, list: &dyn List) -> Option<String> {
+    let filter = &list.settings(model).filter;
+    match &filter.error {
+        Some(error) if filter.open && error.is_unfinished() => None,
+        Some(error @ Error::OpenQuote { .. }) => Some(error.to_string()),
+        Some(error) => Some(t!("ignored: {error}", error)),
+        None => {
+            let field = filter.unknown_field.as_ref().filter(|_| list.len(model) == 0)?;
+            Some(t!("unknown field {field}; fields: {fields}", field, fields = fields(model, list)))
+        }
+    }
+}
+
+fn fields(model: &Model, list: &dyn List) -> String {
+    usual_names(&list.fields(model).all).join(" ")
 }

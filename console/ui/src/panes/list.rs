@@ -9,13 +9,15 @@ use ratatui::style::{Modifier, Style};
 use shared_cluster::mark::Mark;
 use shared_cluster::wording;
 use shared_i18n::t;
+use shared_lists::value::Value;
 use shared_text::format;
 
+use super::filter_line;
 use super::{placeholder, short_names};
 use crate::messages::{Action, Screen};
 use crate::model::Model;
 use crate::model::kind::ObjectKind;
-use crate::model::kind::column::{Emphasis, Heading, Value};
+use crate::model::kind::column::{Emphasis, Heading, cell_text};
 use crate::model::kind::lists::List;
 use crate::model::scene::Scene;
 use crate::text::text_width;
@@ -152,10 +154,10 @@ fn columns<'a>(
             .map(|at| match list.value(model, at, index) {
                 Value::Address(host, _) if !with_ports && heading.sheds_ports => (host.into(), Vec::new()),
                 value if heading.cut => {
-                    let text = value.text(model);
+                    let text = cell_text(model, &value);
                     (text_width::head(&text, usize::from(most)).0.to_owned().into(), Vec::new())
                 }
-                Value::Text(text) => (shorten(text), Vec::new()),
+                value @ (Value::Name(_) | Value::Text(_)) => (shorten(cell_text(model, &value)), Vec::new()),
                 value => text(scene, value),
             })
             .collect();
@@ -192,8 +194,10 @@ fn is_vacant(model: &Model, list: &dyn List, column: usize, visible: &Range<usiz
     let mut rows = visible.clone().chain(0..list.len(model).min(SEARCHED_ROWS_MAX));
     !visible.is_empty()
         && rows.all(|at| match list.value(model, at, column) {
-            Value::Text(text) => text == "?",
-            value => matches!(value, Value::Unknown | Value::Empty | Value::Texts([])),
+            Value::Name(text) | Value::Text(text) => text == "?",
+            Value::Names(names) => names.is_empty(),
+            Value::Pairs(map) => map.values().all(String::is_empty),
+            value => matches!(value, Value::Unknown | Value::Empty),
         })
 }
 
@@ -215,7 +219,7 @@ fn text<'a>(scene: Scene<'a>, value: Value<'a>) -> Styled<'a> {
             }
             (text.into(), parts)
         }
-        value => (value.text(scene.model), Vec::new()),
+        value => (cell_text(scene.model, &value), Vec::new()),
     }
 }
 
@@ -298,8 +302,8 @@ pub(crate) fn order(scene: Scene<'_>, kind: &'static ObjectKind) -> Vec<Piece<'s
         let counts = t!("{shown} of {count}", shown = list.len(model), count = list.total(model));
         pieces.push(piece(format!("   {counts}  "), theme.part(Part::Text)));
         pieces.push(piece(format!("/{}", settings.filter.text), theme.part(Part::Key)));
-        if let Some(field) = settings.filter.fields().flatten().find(|field| !list.has_field(model, field)) {
-            pieces.push(piece(format!("  {}", t!("unknown field {field}", field)), theme.mark(Mark::Warning)));
+        if let Some(problem) = filter_line::problem(model, list) {
+            pieces.push(piece(format!("  {problem}"), theme.mark(Mark::Warning)));
         }
     }
     pieces

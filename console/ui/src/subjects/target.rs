@@ -1,10 +1,10 @@
 //! Targets of actions: the objects on the marked or selected rows, and whether an action applies to them.
 
-use shared_cluster::member::status_word;
 use shared_cluster::operation::OperationKind;
 use shared_cluster::server::ServerRow;
 use shared_events::{MemberStatus, Pool};
 use shared_i18n::t;
+use shared_lists::rows::node::status_word;
 use shared_text::format;
 
 use crate::cluster::member::Member;

@@ -2,14 +2,18 @@
 
 use std::ops::Deref;
 
-use shared_text::row_filter::{RowFilter, TEXT_MAX};
+use shared_lists::field::Field;
+use shared_lists::filter::{self, TEXT_MAX};
 
 use crate::text::text_field::{Cursor, Edit};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Filter {
-    /// The parsed form of the filter's text. `Filter` dereferences to it.
-    rows: RowFilter,
+    /// The text as typed.
+    pub text: String,
+    /// The text, parsed for `fields`. `Filter` dereferences to it.
+    parsed: filter::Filter,
+    fields: Fields,
     pub cursor: Cursor,
     /// Whether the filter's input line is open.
     pub open: bool,
@@ -17,11 +21,20 @@ pub struct Filter {
     pub keeps_rows: bool,
 }
 
-impl Deref for Filter {
-    type Target = RowFilter;
+/// The fields of a list.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Fields {
+    pub all: Vec<Field>,
+    /// The titles of the columns in lower case, with the index of their field. Some come from the data, such as the
+    /// name of a voter.
+    pub titles: Vec<(String, usize)>,
+}
 
-    fn deref(&self) -> &RowFilter {
-        &self.rows
+impl Deref for Filter {
+    type Target = filter::Filter;
+
+    fn deref(&self) -> &filter::Filter {
+        &self.parsed
     }
 }
 
@@ -34,39 +47,52 @@ impl Filter {
 
     /// Inserts the text, or returns false and inserts nothing if it is too long.
     pub fn paste(&mut self, more: &str) -> bool {
-        let mut text = self.text.clone();
-        let fits = self.cursor.insert(&mut text, more, TEXT_MAX);
+        let fits = self.cursor.insert(&mut self.text, more, TEXT_MAX);
         if fits {
-            self.set(text);
+            self.text_changed();
         }
         fits
     }
 
     pub fn edit(&mut self, edit: Edit) {
-        let mut text = self.text.clone();
-        if self.cursor.edit(&mut text, edit) {
-            self.set(text);
+        if self.cursor.edit(&mut self.text, edit) {
+            self.text_changed();
         }
     }
 
     pub fn wipe(&mut self) {
         self.cursor = Cursor::default();
-        self.set(String::new());
+        self.text.clear();
+        self.text_changed();
     }
 
-    fn set(&mut self, text: String) {
-        self.rows = RowFilter::parse(text);
-        self.keeps_rows = false;
+    /// Tells the filter the fields of its list, which each list does before it arranges its rows.
+    pub fn set_fields(&mut self, fields: Fields) {
+        if self.fields != fields {
+            self.fields = fields;
+            self.parse();
+        }
+    }
+
+    pub fn fields(&self) -> &[Field] {
+        &self.fields.all
     }
 
     /// Whether `other` lists every row that this filter lists.
     pub fn narrows(&self, other: &Self) -> bool {
-        !self.keeps_rows && (other.keeps_rows || self.rows.narrows(&other.rows))
+        let has_same_fields = self.fields == other.fields || !other.is_active();
+        !self.keeps_rows && (other.keeps_rows || has_same_fields && self.parsed.narrows(&other.parsed))
     }
 
-    /// Whether a row is listed. `any` returns whether one of the texts of a field passes a test.
-    pub fn admits(&self, any: impl Fn(Option<&str>, &dyn Fn(&str) -> bool) -> bool) -> bool {
-        self.keeps_rows || self.matches(any)
+    fn text_changed(&mut self) {
+        self.keeps_rows = false;
+        self.parse();
+    }
+
+    fn parse(&mut self) {
+        let Fields { all, titles } = &self.fields;
+        let is_title = |name: &str, at: usize| titles.iter().any(|(title, field)| title == name && *field == at);
+        self.parsed = filter::Filter::with_aliases(&self.text, all, &is_title);
     }
 }
 
@@ -88,8 +114,9 @@ mod tests {
         let mut it = Filter::default();
         it.paste("edge");
         it.keeps_rows = true;
-        assert!(it.admits(|_, test| test("srv-1")) && !it.matches(|_, test| test("srv-1")));
+        it.set_fields(Fields { all: vec![Field::text(&["name"])], titles: Vec::new() });
+        assert!(it.keeps_rows);
         it.put('x');
-        assert!(!it.admits(|_, test| test("srv-1")));
+        assert!(!it.keeps_rows);
     }
 }

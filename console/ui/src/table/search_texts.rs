@@ -24,14 +24,9 @@ impl SearchTexts {
         self.ends.is_empty()
     }
 
-    /// Appends one text to the row that is being collected. The texts are separated by newlines, which no word of a
-    /// filter contains, so that no match spans two texts.
-    pub fn add(&mut self, text: &str) {
-        self.text.push_str(text);
-        self.text.push('\n');
-    }
-
-    pub fn end_row(&mut self) {
+    /// Adds a row, whose texts `append` writes.
+    pub fn add_row(&mut self, append: impl FnOnce(&mut String)) {
+        append(&mut self.text);
         self.ends.push(self.text.len());
     }
 
@@ -48,9 +43,8 @@ mod tests {
     #[test]
     fn each_row_has_its_own_texts() {
         let mut it = SearchTexts::default();
-        for texts in [&["srv-1", "10.0.0.1"][..], &[], &["srv-2"]] {
-            texts.iter().for_each(|text| it.add(text));
-            it.end_row();
+        for text in ["srv-1\n10.0.0.1\n", "", "srv-2\n"] {
+            it.add_row(|all| all.push_str(text));
         }
         let rows: Vec<_> = (0..4).map(|at| it.row(at)).collect();
         assert_eq!(rows, [Some("srv-1\n10.0.0.1\n"), Some(""), Some("srv-2\n"), None]);

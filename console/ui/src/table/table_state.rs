@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use shared_time::WallTime;
+
 use super::filter::Filter;
 use super::list::ListState;
 use crate::messages::Motion;
@@ -30,6 +32,8 @@ pub struct TableState<K> {
     is_outdated: bool,
     /// The settings with which `order` was computed.
     arranged_by: Option<TableSettings>,
+    /// The second in which a filter that depends on the time was last applied.
+    filtered_in_s: i64,
 }
 
 impl<K> Default for TableState<K> {
@@ -41,6 +45,7 @@ impl<K> Default for TableState<K> {
             order: Vec::new(),
             is_outdated: true,
             arranged_by: None,
+            filtered_in_s: 0,
         }
     }
 }
@@ -66,6 +71,13 @@ impl<K: Clone> TableState<K> {
     /// Marks filter and sort order as outdated, after the rows changed.
     pub fn invalidate(&mut self) {
         self.is_outdated = true;
+    }
+
+    /// Marks the rows as outdated once a second, for a filter that depends on the time.
+    pub fn expire(&mut self, now: WallTime) {
+        let second = now.micros() / 1_000_000;
+        self.is_outdated |= self.filtered_in_s != second;
+        self.filtered_in_s = second;
     }
 
     /// Whether positions may point at other rows than at the last refresh.

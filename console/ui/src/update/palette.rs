@@ -1,9 +1,9 @@
 //! The command palette: edits its text, and runs the selected command as its key would.
 
-use shared_cluster::member::status_word;
 use shared_cluster::operation::{OperationKind, Task};
 use shared_events::Pool;
 use shared_i18n::t;
+use shared_lists::rows::node::status_word;
 
 use super::{dialog, update};
 use crate::keymap::commands::{self, Command, Run, STATUSES};

@@ -1,8 +1,8 @@
 //! Gives a model the time before its first message: for the reader of recordings, the doctor and the report.
 
-use shared_cluster::health::Health;
 use shared_cluster::timeline::Timeline;
 use shared_events::MemberEvent;
+use shared_lists::health::Health;
 use shared_time::WallTime;
 
 use super::{refresh_derived, update};

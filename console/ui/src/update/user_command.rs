@@ -10,13 +10,14 @@ use shared_api::address;
 use shared_cluster::mark::Mark;
 use shared_events::Pool;
 use shared_i18n::t;
+use shared_lists::value::Value;
 use shared_text::format;
 
 use super::task;
 use crate::messages::Effect;
 use crate::messages::user_command::{Invocation, UserCommand};
 use crate::model::Model;
-use crate::model::kind::column::Value;
+use crate::model::export;
 use crate::model::place::StatusMessage;
 use crate::observe::log_entries;
 use crate::panes::status;
@@ -86,7 +87,7 @@ fn variables(model: &Model, command: &UserCommand) -> Option<BTreeMap<String, St
         variables.entry(name).or_insert_with(|| value.to_owned());
     };
     for (heading, value) in cells {
-        let Some(name) = heading.names.first() else { continue };
+        let Some(name) = heading.field.names.first() else { continue };
         match value {
             Value::Unknown | Value::AgeOver(_) | Value::Inapplicable => {}
             Value::Address(host, 0) => set(name, host),
@@ -96,7 +97,7 @@ fn variables(model: &Model, command: &UserCommand) -> Option<BTreeMap<String, St
             }
             Value::Count(count) => set(name, &count.to_string()),
             Value::Age(at) | Value::Clock(at) | Value::DateTime(at) => set(name, &at.to_string()),
-            value => set(name, &value.text(model)),
+            value => set(name, &export::exact_text(model, value)),
         }
     }
     if let Some(node) = kind.node(model) {

@@ -3,9 +3,9 @@
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use shared_cluster::mark::Mark;
-use shared_cluster::member::status_word;
 use shared_events::Level;
 use shared_i18n::t;
+use shared_lists::rows::node::status_word;
 use shared_text::format;
 
 use super::verdict::{self, Brevity};

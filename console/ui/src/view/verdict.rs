@@ -5,11 +5,11 @@ use std::collections::HashSet;
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use shared_api::conditions::Severity;
-use shared_cluster::health::Health;
 use shared_cluster::mark::Mark;
 use shared_cluster::wording::verdict_line::{Facts, Form, Join, point_of_view, verdict_line};
 use shared_diagnosis::is_settled;
 use shared_i18n::{fill, t};
+use shared_lists::health::Health;
 use shared_text::format;
 use shared_time::WallTime;
 

@@ -3,30 +3,13 @@
 use console_fixture as fixture;
 use console_fixture::{Scenario, assert_hides, assert_shows, member};
 use console_ui::messages::{Action, CopyFormat, Effect, Msg};
-use console_ui::model::kind::ObjectKind;
 use console_ui::subjects::catalog::config_entries::CONFIG_ENTRIES;
 use console_ui::subjects::checks::kind::CHECKS;
-use console_ui::subjects::elections::kind::ELECTIONS;
-use console_ui::subjects::events::kind::EVENTS;
 use console_ui::subjects::members::kind::MEMBERS;
-use console_ui::subjects::overview::kind::ATTENTION;
-use console_ui::subjects::raft::kind::{REPLICATION, SERVERS};
 use console_ui::subjects::services::kind::SERVICES;
 use console_ui::update::update;
 use serde_json::json;
 use shared_events::{Body, Level, MemberEvent, MemberStatus};
-
-/// Keys that give each list the focus, in a wide terminal.
-const LISTS: [(&str, &ObjectKind); 8] = [
-    ("1", &SERVERS),
-    ("1 tab", &ATTENTION),
-    ("4 tab tab", &CHECKS),
-    ("2", &MEMBERS),
-    ("3", &REPLICATION),
-    ("3 tab", &ELECTIONS),
-    ("4", &SERVICES),
-    ("5", &EVENTS),
-];
 
 /// Presses `/` and types a filter.
 fn filter(scenario: &mut Scenario, text: &str) {
@@ -34,31 +17,6 @@ fn filter(scenario: &mut Scenario, text: &str) {
     scenario.type_text(text);
     scenario.press("enter");
     scenario.screen(120, 36);
-}
-
-#[test]
-fn every_column_is_a_filter_field() {
-    for (keys, kind) in LISTS {
-        let mut scenario = fixture::catalog();
-        scenario.press(keys);
-        scenario.screen(120, 36);
-        assert_eq!(scenario.model.focused(), kind);
-        let list = kind.list.expect("a list");
-        for (column, heading) in list.headings().into_iter().enumerate() {
-            let Some(name) = heading.names.first() else { continue };
-            let model = &scenario.model;
-            let has_text = |at: &usize| list.value(model, *at, column).any(model, &|text| !text.is_empty());
-            let expected = (0..list.len(model)).filter(has_text).count();
-            filter(&mut scenario, &format!("{name}~."));
-            // The columns of voters share the name `vote`, so the filter also matches the vote of another voter.
-            if *name != "vote" || kind != &ELECTIONS {
-                assert_eq!(list.len(&scenario.model), expected, "{name} of {kind:?}");
-            }
-            assert_hides(&mut scenario, &["unknown field", "regex:"]);
-            scenario.press("esc");
-            scenario.screen(120, 36);
-        }
-    }
 }
 
 #[test]
@@ -79,10 +37,10 @@ fn an_invalid_regular_expression_is_reported_while_typing() {
     let mut scenario = fixture::three();
     scenario.press("2 /");
     scenario.type_text("node~srv-[");
-    assert_shows(&mut scenario, &["/ node~srv-[▏   regex:", "5 of 5"]);
+    assert_shows(&mut scenario, &["/ node~srv-[▏   ignored: invalid regular expression", "5 of 5"]);
     scenario.type_text("12]");
     assert_shows(&mut scenario, &["2 of 5"]);
-    assert_hides(&mut scenario, &["regex:"]);
+    assert_hides(&mut scenario, &["ignored:"]);
 }
 
 #[test]

@@ -10,6 +10,7 @@ mod changes;
 mod compare;
 mod confirmations;
 mod drawn_clusters;
+mod filters;
 mod first_line;
 mod forecasts;
 mod hashicorp_elections;

@@ -4,9 +4,9 @@ use console_fixture as fixture;
 use console_fixture::{
     AGENT, Scenario, assert_hides, assert_shows, checks, entry, instances, member, service_check, t, web,
 };
-use console_ui::messages::node_dump::NodeDump;
 use console_ui::messages::change_request::Response;
 use console_ui::messages::connection::Destination;
+use console_ui::messages::node_dump::NodeDump;
 use console_ui::messages::polled::Polled;
 use console_ui::messages::{CatalogWatch, Effect, Msg, PollError, ServerKind, Source};
 use console_ui::update::refresh_derived;

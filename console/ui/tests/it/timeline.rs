@@ -12,8 +12,8 @@ use console_ui::update::update;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use shared_api::changes::{HealthChange, HealthChanges};
-use shared_cluster::health::Health;
 use shared_events::{Body, Event, EventId, Level, LogEvent, Origin};
+use shared_lists::health::Health;
 use shared_time::WallTime;
 
 const SEEDS: u64 = 40;

@@ -5,11 +5,12 @@ use shared_events::{
     SessionEnd, SessionEvent, SessionIdentity, UserEvent,
 };
 use shared_i18n::t;
+use shared_lists::check_output;
+use shared_lists::health::Health;
 use shared_text::format;
 
-use crate::health::Health;
 use crate::mark::Mark;
-use crate::wording::{self, check_output, election_text, member_text};
+use crate::wording::{self, election_text, member_text};
 
 /// Mark and text of an event. None for events that only describe a state.
 pub fn line(body: &Body) -> Option<(Mark, String)> {

@@ -3,10 +3,11 @@
 use shared_events::{Cause, MemberEvent, MemberReport, MemberState, Pool, Provenance};
 use shared_go::addr::host_port;
 use shared_i18n::{t, translate};
+use shared_lists::rows::node::status_word;
 use shared_text::format;
 
 use crate::mark::Mark;
-use crate::member::{is_server, status_word};
+use crate::member::is_server;
 
 /// A change of a member.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,7 +1,6 @@
 //! The texts, in the reader's language, for what the rules of this package have decided. This file has those that
 //! several lists and views share.
 
-pub mod check_output;
 pub mod consequences;
 pub mod election_text;
 pub mod event_text;
@@ -13,14 +12,15 @@ use std::borrow::Cow;
 
 use shared_events::{VoteAnswer, WidenedTiming};
 use shared_i18n::t;
+use shared_lists::health::{self, Health, HealthCounts};
+use shared_lists::rows::node::status_word;
 use shared_text::format;
 use shared_time::WallTime;
 
 use crate::election::{OutageDuration, Outcome};
-use crate::health::{self, Health, HealthCounts};
 use crate::impact::{CrashResult, Impact, Lost};
 use crate::mark::Mark;
-use crate::member::{is_up, status_word};
+use crate::member::is_up;
 use crate::server::{Evidence, ServerRole, ServerRow};
 
 /// Counts voters in words: `1 voter`, `3 voters`.

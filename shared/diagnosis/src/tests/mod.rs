@@ -13,12 +13,12 @@ use shared_api::login::BindingRule;
 use shared_api::self_test::{Path, Probe};
 use shared_cluster::datacenter::{Acls, Datacenter};
 use shared_cluster::election::{ElectionLog, Outcome, TRANSFER};
-use shared_cluster::health::Health;
 use shared_cluster::quorum::Verdict;
 use shared_cluster::raft::{Leader, LeaderInfo, ObservedRaft, Peer, Report};
 use shared_cluster::registration::Unregistered;
 use shared_cluster::server::{ServerRole, ServerRow};
 use shared_events::{CertificateExpiry, Level, MemberState, MemberStatus, Pool, Protection, StateDifference};
+use shared_lists::health::Health;
 
 use super::Severity::{Advice, Critical, Warning};
 use super::*;

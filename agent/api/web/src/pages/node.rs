@@ -154,7 +154,7 @@ fn service_panel(scene: &Scene<'_>, node: &Node, record: &NodeHealth, service: &
 fn check_panel(scene: &Scene<'_>, node: &Node, check: &Check) -> Html {
     let fields = &check.fields;
     let history = history(&node.histories, check);
-    let masked = shared_cluster::wording::check_output::masked(&fields.output);
+    let masked = shared_lists::check_output::masked(&fields.output);
     let line = first_line(&masked);
     // Output that does not fit on one line is folded away, except that of a failing check.
     let is_long = line != masked.trim();

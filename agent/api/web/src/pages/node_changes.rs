@@ -4,7 +4,6 @@
 use agent_backend::calls::operator::AutopilotGet;
 use maud::{Html, html};
 use shared_cluster::change_request::ChangeRequest;
-use shared_cluster::health::maintenance_id;
 use shared_cluster::impact::{self, QuorumImpact};
 use shared_cluster::mark::Mark;
 use shared_cluster::member::is_server;
@@ -14,6 +13,7 @@ use shared_cluster::service_impact::{Disruption, ServiceImpact};
 use shared_cluster::shell::Shell;
 use shared_cluster::wording::consequences::{self, Lead, Sentence};
 use shared_i18n::t;
+use shared_lists::health::maintenance_id;
 
 use super::node_record::{Node, applies};
 use super::service_impact;

@@ -6,13 +6,13 @@ use agent_store::list::{CheckHistory, ListOf};
 use agent_store::query::{Check, NodeHealth};
 use agent_stream::snapshot::Key;
 use maud::Html;
-use shared_cluster::health::maintenance_id;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::OperationKind;
 use shared_cluster::server::ServerRow;
 use shared_cluster::{member, wording};
 use shared_events::{Body, MemberReport, MemberState, MemberStatus, Pool, consul_server};
 use shared_i18n::t;
+use shared_lists::health::maintenance_id;
 use shared_time::WallTime;
 
 use crate::cluster::Cluster;
@@ -87,7 +87,7 @@ pub(super) fn program(member: &MemberState) -> String {
 pub(super) fn status(scene: &Scene<'_>, name: &str, status: Option<MemberStatus>) -> Html {
     match (status, server(scene.cluster, name)) {
         (Some(MemberStatus::Alive), Some(server)) => marked(wording::server_mark(server), wording::role_word(server)),
-        (Some(status), _) => marked(status.into(), member::status_word(status)),
+        (Some(status), _) => marked(status.into(), shared_lists::rows::node::status_word(status)),
         (None, _) => marked(Mark::Quiet, "external"),
     }
 }

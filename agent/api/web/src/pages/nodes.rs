@@ -8,12 +8,12 @@ use agent_store::query::Check;
 use agent_stream::snapshot::Key;
 use maud::{Html, html};
 use shared_acl::Resource;
-use shared_cluster::health::maintenance_id;
 use shared_cluster::mark::Mark;
 use shared_cluster::{member, wording};
 use shared_events::{Body, MemberState, MemberStatus, Pool};
 use shared_i18n::t;
 use shared_lists::field::Row;
+use shared_lists::health::maintenance_id;
 use shared_lists::rows::node::NodeRow;
 use shared_text::format;
 use shared_time::WallTime;
@@ -115,7 +115,7 @@ fn draw(
             h1 { (t!("Nodes")) }
             @for status in [MemberStatus::Failed, MemberStatus::Suspect, MemberStatus::Leaving, MemberStatus::Left] {
                 @let count = scene.cluster.count(status);
-                @let word = member::status_word(status);
+                @let word = shared_lists::rows::node::status_word(status);
                 @if count > 0 { a href=(elements_query(word)) { (marked(status.into(), &format!("{} {word}", format::count(count as u64)))) } }
             }
             div .actions { a href=(scene.links.page(&["join"])) aria-keyshortcuts="J" { (t!("Join")) } }

@@ -3,7 +3,7 @@
 use agent_store::list::{CheckHistory, ListOf, ListPage, check_row, instance_row};
 use agent_store::query::{Check, InstanceHealth};
 use maud::{Html, html};
-use shared_cluster::health::{Health, is_flapping};
+use shared_cluster::flapping::is_flapping;
 use shared_cluster::mark::Mark;
 use shared_cluster::wording;
 use shared_i18n::t;
@@ -94,7 +94,7 @@ pub(super) fn check_status(check: &Check) -> Html {
 }
 
 fn check_mark(check: &CheckRow<'_>) -> Mark {
-    wording::check_mark(check.id, Health::parse(check.status))
+    wording::check_mark(check.id, check.health())
 }
 
 pub(super) fn history<'a>(histories: &'a [CheckHistory], check: &Check) -> Option<&'a CheckHistory> {

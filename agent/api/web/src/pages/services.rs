@@ -3,10 +3,8 @@
 use agent_store::list::{HealthCounts, ListOf, ListPage, ListedService};
 use maud::{Html, html};
 use shared_acl::Resource;
-use shared_cluster::mark::Mark;
 use shared_i18n::t;
 use shared_lists::field::Row;
-use shared_lists::health::ServiceState;
 use shared_lists::rows::service::{Selection, ServiceRow};
 
 use crate::elements::{self, Column, cell, column, first_tags, health, marked};
@@ -49,20 +47,10 @@ fn service_row(scene: &Scene<'_>, service: &ListedService) -> Html {
     html! {
         tr data-key=(row.name) {
             th .name scope="row" { a href=(scene.links.service(row.name)) { (cell(ServiceRow::NAME.of(&row))) } }
-            td .tight { (marked(mark(service), &cell(ServiceRow::STATE.of(&row)))) }
+            td .tight { (marked(service.health_counts().into(), &cell(ServiceRow::STATE.of(&row)))) }
             td .number .tight .rank-1 { (cell(ServiceRow::INSTANCES.of(&row))) }
             td .tight { (health(HealthCounts { warning, ..service.counts })) }
             td .rank-1 { (first_tags(row.tags)) }
         }
-    }
-}
-
-fn mark(service: &ListedService) -> Mark {
-    match service.health_counts().state() {
-        Some(ServiceState::Down) => Mark::Failed,
-        Some(ServiceState::Degraded) => Mark::Warning,
-        Some(ServiceState::Passing) => Mark::Good,
-        Some(ServiceState::Unknown) => Mark::Unknown,
-        None => Mark::Quiet,
     }
 }

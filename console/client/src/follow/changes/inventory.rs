@@ -7,7 +7,7 @@ use std::io::{BufReader, Read};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use shared_api::changes::{Action, Kind, Object};
-use shared_cluster::health::SERF_HEALTH;
+use shared_lists::health::SERF_HEALTH;
 use shared_time::WallTime;
 
 /// The most bytes that are read of one list. A longer list fails to decode.

@@ -6,11 +6,11 @@ use std::net::IpAddr;
 use hickory_proto::op::{Message, ResponseCode};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use shared_api::health::{HealthCheck, ServiceEntry};
-use shared_cluster::health::{Health, is_maintenance};
 use shared_cluster::inquiry::{AnswerRow, Subject};
 use shared_cluster::mark::Mark;
 use shared_cluster::wording;
 use shared_i18n::t;
+use shared_lists::health::{Health, is_maintenance};
 
 use crate::inquiry::labelled;
 
@@ -189,7 +189,7 @@ fn row(instance: &ServiceEntry, (mark, verdict): (Mark, String)) -> AnswerRow {
     }
     let service = &instance.service;
     let describe = |check: &HealthCheck| {
-        let text = wording::check_output::masked(check.output.lines().next().unwrap_or(&check.notes));
+        let text = shared_lists::check_output::masked(check.output.lines().next().unwrap_or(&check.notes));
         format!("{} {}: {text:.200}", check.check_id, check.status)
     };
     let failing = instance.checks.iter().flatten().filter(|check| Health::parse(&check.status) != Health::Passing);

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::net::IpAddr;
 
 use serde::Deserialize;
-use shared_cluster::health::{Health, SERF_HEALTH, is_maintenance};
-use shared_cluster::wording::check_output::masked;
 use shared_diagnosis::{DoubtfulCheck, Instances, Peculiarity, Record, tells_of_failure};
+use shared_lists::check_output::masked;
+use shared_lists::health::{Health, SERF_HEALTH, is_maintenance};
 
 use super::tally::Tally;
 use crate::survey::AgentApi;

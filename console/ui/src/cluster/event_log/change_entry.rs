@@ -1,13 +1,13 @@
-//! A change as an entry of the event log: its words, and its fields for filters.
+//! A change as an entry of the event log, and its words.
 
 use std::sync::Arc;
 
 use shared_api::changes::{Action, Change, Kind, Object};
 use shared_api::kv_history::Author;
-use shared_cluster::health::is_maintenance;
 use shared_cluster::mark::Mark;
 use shared_events::Level;
 use shared_i18n::t;
+use shared_lists::health::is_maintenance;
 
 use super::entry::{Clock, Entry, NewEntry, Subject, Topic};
 use super::kind::{self as events, object_word};
@@ -64,16 +64,9 @@ fn text(change: &Change) -> String {
     }
 }
 
-/// Whether a field of a change has a value that passes a filter's test.
-pub(crate) fn has(change: &Change, field: &str, test: &dyn Fn(&str) -> bool) -> bool {
-    let object = &*change.object;
-    match field {
-        "name" | "object" => test(&label(object)) || test(&object.name) || test(&object.id),
-        "id" => test(&object.id),
-        "action" => test(action_word(change)),
-        "author" => change.authors().any(|author| test(&author.description) || test(&author.accessor_id)),
-        _ => false,
-    }
+/// The description and the accessor ID of each author.
+pub(crate) fn author_names(change: &Change) -> Vec<&str> {
+    change.authors().flat_map(|author| [&*author.description, &*author.accessor_id]).collect()
 }
 
 fn is_of_maintenance(object: &Object) -> bool {

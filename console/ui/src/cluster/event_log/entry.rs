@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use shared_api::changes::{self, Change};
-use shared_cluster::health::Health;
 use shared_cluster::mark::Mark;
 use shared_events::{Level, Pool};
 use shared_i18n::t;
+use shared_lists::health::Health;
 use shared_text::format;
 use shared_time::WallTime;
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod change_entry;
 mod entry;
+mod fields;
 mod kind;
 mod store;
 #[cfg(test)]
@@ -15,6 +16,7 @@ use shared_events::Level;
 use shared_time::WallTime;
 
 pub use self::entry::{Clock, Entry, NewEntry, Position, Subject, Topic};
+pub(crate) use self::fields::{EntryRow, kind_word};
 pub(crate) use self::kind::object_word;
 pub use self::kind::{Kind, Kinds, level_word};
 use self::store::Update;

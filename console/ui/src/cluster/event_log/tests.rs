@@ -5,9 +5,9 @@ use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 use shared_api::changes::{Action, ChangeLog, Object};
 use shared_api::kv_history::Author;
-use shared_cluster::health::Health;
 use shared_cluster::mark::Mark;
 use shared_events::Pool;
+use shared_lists::health::Health;
 
 use super::*;
 use crate::messages::Motion;

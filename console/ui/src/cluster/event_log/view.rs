@@ -5,12 +5,13 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use shared_events::Level;
-use shared_text::format;
+use shared_lists::field::Row;
+use shared_lists::value::Now;
 use shared_time::WallTime;
 
-use super::change_entry;
 use super::entry::{Entry, Position};
-use super::kind::{Kinds, level_word};
+use super::fields::EntryRow;
+use super::kind::Kinds;
 use super::store::{EventStore, Update};
 use crate::messages::Motion;
 use crate::table::list::ListState;
@@ -218,24 +219,11 @@ impl EventView {
         self.has_routine || self.level < Level::Info || self.settings.filter.is_active()
     }
 
-    /// Whether the text filter admits an entry. Entries are filtered when they arrive, so the fields are not taken from
-    /// the columns.
+    /// Whether the text filter admits an entry.
     pub fn is_match(&self, entry: &Entry) -> bool {
-        let of_change = |field: &str, test: &dyn Fn(&str) -> bool| {
-            entry.change.as_ref().is_some_and(|change| change_entry::has(change, field, test))
-        };
-        self.settings.filter.matches(|field, test| match field {
-            None => test(&entry.text) || test(&entry.node) || test(entry.kind.word()) || of_change("author", test),
-            Some("text" | "event") => test(&entry.text),
-            Some("what") => test(&entry.text) || of_change("action", test),
-            Some("from" | "node") => test(&entry.node),
-            Some("kind") => test(entry.kind.word()),
-            Some("level") => test(level_word(entry.level)),
-            Some("time") => test(&format::clock_millis(entry.at, self.utc_offset_s)),
-            Some("times") => entry.times > 1 && test(&entry.times.to_string()),
-            Some("count") => test(&entry.times.to_string()),
-            Some(field) => of_change(field, test),
-        })
+        // An entry has no age, so only the time zone counts.
+        let now = Now { utc_offset_s: self.utc_offset_s, ..Now::default() };
+        self.settings.filter.matches(now, &|at| EntryRow(entry).value(at))
     }
 
     pub(crate) fn show_next_kind(&mut self) {

@@ -252,10 +252,6 @@ impl KeyValues {
     }
 
     /// The name of a key or folder, relative to the open folder.
-    pub fn short_name<'a>(&self, name: &'a str) -> &'a str {
-        name.strip_prefix(&self.folder).unwrap_or(name)
-    }
-
     /// Forgets the value if another key is selected.
     pub fn follow_selection(&mut self) {
         if self.value.as_ref().is_some_and(|value| Some(value.key.as_str()) != self.selected_key())

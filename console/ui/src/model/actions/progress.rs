@@ -1,9 +1,9 @@
 //! Gives up an operation whose effect does not show in the cluster.
 
 use shared_cluster::mark::Mark;
-use shared_cluster::member::status_word;
 use shared_events::Pool;
 use shared_i18n::t;
+use shared_lists::rows::node::status_word;
 
 use crate::model::Model;
 use crate::model::operation::Operation;

@@ -1,9 +1,9 @@
 //! The reasons why an action cannot begin.
 
 use console_plan::document::ObjectType;
-use shared_cluster::member::status_word;
 use shared_events::MemberStatus;
 use shared_i18n::t;
+use shared_lists::rows::node::status_word;
 
 use crate::model::operation::PARTS_MAX;
 

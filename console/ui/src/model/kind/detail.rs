@@ -1,10 +1,11 @@
 //! The details of an object as data: sections of fields.
 
 use shared_i18n::t;
+use shared_lists::value::Value;
 use shared_text::format;
 use shared_time::WallTime;
 
-use super::column::Value;
+use super::column::cell_text;
 use crate::messages::field::Field;
 use crate::messages::object::ObjectRef;
 use crate::model::Model;
@@ -58,9 +59,9 @@ pub struct DetailRequest {
 
 /// How long a state has lasted: `3m`, or `at least 3m` if [`Value::since`] gives only a lower bound.
 pub(crate) fn duration_text(model: &Model, since: Option<WallTime>, known_since: Option<WallTime>) -> Option<String> {
-    Some(match Value::since(model, since, known_since)? {
+    Some(match Value::since(model.cluster.now, since, known_since)? {
         Value::AgeOver(at) => t!("at least {age}", age = age_text(model, Some(at))),
-        age => age.text(model).into_owned(),
+        age => cell_text(model, &age).into_owned(),
     })
 }
 

@@ -3,32 +3,34 @@
 //! A list implements [`Rows`]; [`List`] follows from it. `panes::list` draws any of them.
 
 use std::borrow::Cow;
-use std::cell::RefCell;
 use std::cmp::Ordering;
 use std::ops::Range;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use shared_cluster::mark::Mark;
+use shared_lists::order::SortKey;
+use shared_lists::value::Value;
 use shared_time::WallTime;
 
 use super::ObjectKind;
-use super::column::{Column, Heading, SortKey, Value};
+use super::column::{Column, Heading};
+use super::row_filter::{self, Definition, RowFilter};
 use crate::messages::Motion;
 use crate::messages::object::RowId;
 use crate::model::Model;
+use crate::table::filter::Fields;
 use crate::table::list::{ListState, SelectionMode};
-use crate::table::search_texts::SearchTexts;
 use crate::table::table_state::{TableSettings, TableState};
 
 /// Shows exactly these columns of a list. Fails with the first name that belongs to no column.
 pub fn choose_columns<'n>(model: &mut Model, kind: &'static ObjectKind, names: &'n [String]) -> Result<(), &'n str> {
     let Some(list) = kind.list else { return Ok(()) };
     let headings = list.headings();
-    if let Some(name) = names.iter().find(|name| !headings.iter().any(|it| it.names.contains(&name.as_str()))) {
+    if let Some(name) = names.iter().find(|name| !headings.iter().any(|it| it.field.names.contains(&name.as_str()))) {
         return Err(name);
     }
-    let is_chosen = |heading: &Heading| names.iter().any(|name| heading.names.contains(&name.as_str()));
+    let is_chosen = |heading: &Heading| names.iter().any(|name| heading.field.names.contains(&name.as_str()));
     let toggled = headings.iter().enumerate().filter(|(_, heading)| is_chosen(heading) == heading.optional);
     list.change(model).toggled = toggled.map(|(at, _)| at).collect();
     Ok(())
@@ -37,7 +39,7 @@ pub fn choose_columns<'n>(model: &mut Model, kind: &'static ObjectKind, names: &
 /// Shows a column that is hidden by default. A list without such a column stays as it is.
 pub fn reveal_column(model: &mut Model, kind: &'static ObjectKind, name: &str) {
     let Some(list) = kind.list else { return };
-    let is_hidden = |heading: &&Heading| heading.optional && heading.names.contains(&name);
+    let is_hidden = |heading: &&Heading| heading.optional && heading.field.names.contains(&name);
     if let Some(at) = list.headings().iter().position(is_hidden) {
         list.change(model).toggled.insert(at);
     }
@@ -107,7 +109,7 @@ pub trait List: Sync {
         let headings = self.headings();
         let is_sortable = |at: &usize| {
             let heading = headings[*at];
-            Some(*at) != own && !heading.names.is_empty() && self.is_visible(model, *at)
+            Some(*at) != own && !heading.field.names.is_empty() && self.is_visible(model, *at)
         };
         let next = match self.settings(model).sort {
             None => (0..headings.len()).find(is_sortable),
@@ -130,7 +132,9 @@ pub trait List: Sync {
     /// Columns that the user can show or hide.
     fn choices(&self, model: &Model) -> Vec<usize> {
         let headings = self.headings();
-        (0..headings.len()).filter(|at| !headings[*at].names.is_empty() && self.title(model, *at).is_some()).collect()
+        (0..headings.len())
+            .filter(|at| !headings[*at].field.names.is_empty() && self.title(model, *at).is_some())
+            .collect()
     }
 
     /// Shows or hides a column. The last visible column cannot be hidden.
@@ -144,10 +148,10 @@ pub trait List: Sync {
 
     /// Name of a column in sort order, column choice and export.
     fn name(&self, model: &Model, column: usize) -> String {
-        let names = self.headings()[column].names;
+        let names = self.headings()[column].field.names;
         // Columns whose titles come from the data, such as one for each voter, all have the same first name. Use the
         // title to tell them apart.
-        let is_shared = self.headings().iter().filter(|other| other.names.first() == names.first()).count() > 1;
+        let is_shared = self.headings().iter().filter(|other| other.field.names.first() == names.first()).count() > 1;
         match self.title(model, column) {
             Some(title) if is_shared => title.into_owned(),
             _ => names.first().copied().unwrap_or_default().to_owned(),
@@ -160,20 +164,16 @@ pub trait List: Sync {
         if !filter.is_active() {
             return Vec::new();
         }
-        let heading = self.headings()[column];
-        filter.highlights(text, |field| field.map_or(heading.searched, |field| heading.names.contains(&field)))
+        filter.highlights(self.field_of(column), self.headings()[column].field.kind, text)
     }
 
-    /// Field names for filters.
-    fn fields(&self) -> Vec<&'static str> {
-        self.headings().iter().filter_map(|heading| heading.names.first().copied()).collect()
+    /// The index of a column's field among those of the filter.
+    fn field_of(&self, column: usize) -> usize {
+        column
     }
 
-    /// Whether a filter may name this field.
-    fn has_field(&self, model: &Model, field: &str) -> bool {
-        let is_title = |at: usize| self.title(model, at).is_some_and(|title| title.to_lowercase() == field);
-        self.headings().iter().enumerate().any(|(at, heading)| heading.names.contains(&field) || is_title(at))
-    }
+    /// The fields that a filter of this list knows.
+    fn fields(&self, model: &Model) -> Fields;
 }
 
 /// The rows of one list, with a key that finds each of them again in new data.
@@ -182,6 +182,8 @@ pub trait Rows: Sync + 'static {
     type Key: Clone + PartialEq + Serialize + DeserializeOwned + 'static;
 
     const COLUMNS: &'static [Column<Self::Row>];
+    /// The shared definition of the list, if the web UI has it too.
+    const DEFINITION: Option<Definition<Self::Row>> = None;
     /// Column that sorts the rows until the user chooses another one. `None` keeps the order of the data.
     const SORT: Option<usize>;
     /// Whether the rows are arranged anew before each frame. This is only for lists that are short.
@@ -213,6 +215,11 @@ pub trait Rows: Sync + 'static {
 
     /// Updates the derived data that the columns read. It is called before outdated rows are filtered and sorted.
     fn prepare(_: &mut Model) {}
+
+    /// Whether the filter admits the row, if [`Self::prepare`] has decided that.
+    fn is_selected(_: &Model, _: &Self::Row) -> Option<bool> {
+        None
+    }
 
     /// The cached text of a row in which the filter searches for words that name no field. `None` if the list has no
     /// such cache.
@@ -290,6 +297,15 @@ impl<R: Rows> List for R {
         if R::CHANGES_OFTEN {
             R::table_mut(model).invalidate();
         }
+        if !R::table(model).settings.filter.text.is_empty() {
+            let fields = self.fields(model);
+            let now = model.cluster.now;
+            let table = R::table_mut(model);
+            table.settings.filter.set_fields(fields);
+            if row_filter::depends_on_time(&table.settings.filter) {
+                table.expire(now);
+            }
+        }
         if R::table(model).is_outdated() {
             R::prepare(model);
         }
@@ -339,11 +355,12 @@ impl<R: Rows> List for R {
     }
 
     fn matches(&self, model: &Model, at: usize) -> bool {
-        let Some(row) = row_at::<R>(model, at) else { return false };
-        R::table(model).settings.filter.matches(|field, test| {
-            let mut columns = R::COLUMNS.iter().filter(|column| column.answers_to(model, field));
-            columns.any(|column| column.any(model, row, test))
-        })
+        let table = R::table(model);
+        table.row(at).is_some_and(|at| RowFilter::<R>::new(model, &table.settings.filter).matches(at))
+    }
+
+    fn fields(&self, model: &Model) -> Fields {
+        row_filter::fields::<R>(model)
     }
 
     fn select(&self, model: &mut Model, at: usize) {
@@ -395,38 +412,11 @@ impl<R: Rows> List for R {
     }
 }
 
-/// Collects what [`Rows::search_text`] returns.
-pub(crate) fn search_texts<R: Rows>(model: &Model) -> SearchTexts {
-    let texts = RefCell::new(SearchTexts::default());
-    let columns = R::COLUMNS.iter().filter(|it| it.heading.searched);
-    // Collect the texts with a filter test that always fails, and so is called for all of them.
-    let add = |text: &str| {
-        texts.borrow_mut().add(text);
-        false
-    };
-    for row in (0..R::count(model)).filter_map(|at| R::row(model, at)) {
-        for column in columns.clone() {
-            column.any(model, row, &add);
-        }
-        texts.borrow_mut().end_row();
-    }
-    texts.into_inner()
-}
-
 /// The indexes whose rows the filter admits.
 fn filter<R: Rows>(model: &Model, settings: &TableSettings, mut rows: Vec<usize>) -> Vec<usize> {
-    // Resolve field names once, not for each row.
-    let columns_of = |field| R::COLUMNS.iter().filter(move |column| column.answers_to(model, field));
-    let fields: Vec<_> = settings.filter.fields().map(|field| (field, columns_of(field).collect::<Vec<_>>())).collect();
-    let admits = |at: usize| {
-        settings.filter.admits(|field, test| match (field, R::search_text(model, at)) {
-            (None, Some(text)) => test(text),
-            _ => R::row(model, at).is_some_and(|row| {
-                let columns = fields.iter().find(|(name, _)| *name == field).map(|(_, columns)| columns);
-                columns.into_iter().flatten().any(|column| column.any(model, row, test))
-            }),
-        })
-    };
+    let filter = RowFilter::<R>::new(model, &settings.filter);
+    let keeps_all = settings.filter.keeps_rows || !settings.filter.is_active();
+    let admits = |at: usize| keeps_all || filter.matches(at);
     rows.retain(|at| admits(*at) && R::row(model, *at).is_some_and(|row| R::is_included(model, row)));
     rows
 }

@@ -10,6 +10,7 @@ pub mod lists;
 pub mod object;
 pub(crate) mod pane;
 pub mod resource;
+pub mod row_filter;
 pub mod verb;
 pub mod writable;
 
@@ -152,6 +153,11 @@ impl ObjectKind {
     /// The kind that defines this kind's rows: the one that it mirrors, or else itself.
     pub fn original(&'static self) -> &'static Self {
         self.mirrors.unwrap_or(self)
+    }
+
+    /// Whether the kind's list has a filter.
+    pub(crate) fn is_filtered(&self, model: &Model) -> bool {
+        self.list.is_some_and(|list| list.settings(model).filter.is_active())
     }
 
     /// Whether the kind has a request that this cluster can answer.

@@ -12,6 +12,7 @@ use super::ObjectKind;
 use super::column::Column;
 use super::detail::Detail;
 use super::lists::{self, Rows};
+use super::row_filter::Definition;
 use crate::cluster::resources::{ResourceList, Resources};
 use crate::messages::json_request::JsonRequest;
 use crate::messages::list_response::ListResponse;
@@ -32,6 +33,8 @@ pub(crate) trait Resource: Debug + Serialize + DeserializeOwned + Send + Sync + 
     const NEEDS_ACLS: bool;
     /// The columns of the list. The first one sorts the rows until the user chooses another.
     const COLUMNS: &'static [Column<Self>];
+    /// See [`Rows::DEFINITION`].
+    const DEFINITION: Option<Definition<Self>> = None;
 
     fn kind() -> &'static ObjectKind;
     /// The title of the pane, and the hint in its border.
@@ -90,6 +93,7 @@ impl<R: Resource> Rows for ResourceRows<R> {
     type Key = String;
 
     const COLUMNS: &'static [Column<R>] = R::COLUMNS;
+    const DEFINITION: Option<Definition<R>> = R::DEFINITION;
     const SORT: Option<usize> = Some(0);
 
     fn table(model: &Model) -> &TableState<String> {

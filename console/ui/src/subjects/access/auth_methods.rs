@@ -32,10 +32,9 @@ impl Resource for AuthMethod {
     const PERMISSION: &'static str = "acl:read";
     const NEEDS_ACLS: bool = true;
     const COLUMNS: &'static [Column<Self>] = &[
-        Column::<Self>::new("NAME", &["name"], (8, 32), |_, row| row.name.as_str().into()).strong().searched(),
-        Column::<Self>::new("TYPE", &["type"], (4, 10), |_, row| row.kind.as_str().into()).searched(),
+        Column::<Self>::new("NAME", &["name"], (8, 32), |_, row| row.name.as_str().into()).strong(),
+        Column::<Self>::new("TYPE", &["type"], (4, 10), |_, row| row.kind.as_str().into()),
         Column::<Self>::new("DESCRIPTION", &["description"], (11, 11), |_, row| row.description.as_str().into())
-            .searched()
             .grows()
             .rank(1),
     ];

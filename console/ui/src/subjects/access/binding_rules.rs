@@ -3,6 +3,7 @@
 use console_plan::document::ObjectType;
 use shared_api::login::BindingRule;
 use shared_i18n::t;
+use shared_lists::value::Value;
 
 use super::auth_methods::AUTH_METHODS;
 use crate::messages::field::Field;
@@ -28,13 +29,9 @@ impl Resource for BindingRule {
     const PERMISSION: &'static str = "acl:read";
     const NEEDS_ACLS: bool = true;
     const COLUMNS: &'static [Column<Self>] = &[
-        Column::<Self>::new("AUTH METHOD", &["method"], (11, 24), |_, row| row.auth_method.as_str().into())
-            .strong()
-            .searched(),
-        Column::<Self>::new("GRANTS", &["grants"], (12, 48), |_, row| row.target().into()).searched().shrinks(),
-        Column::<Self>::new("SELECTOR", &["selector"], (20, 20), |_, row| row.selector.as_str().into())
-            .searched()
-            .grows(),
+        Column::<Self>::new("AUTH METHOD", &["method"], (11, 24), |_, row| row.auth_method.as_str().into()).strong(),
+        Column::<Self>::new("GRANTS", &["grants"], (12, 48), |_, row| row.target().into()).shrinks(),
+        Column::<Self>::new("SELECTOR", &["selector"], (20, 20), |_, row| Value::prose(&row.selector)).grows(),
         Column::<Self>::new("ID", &["id"], (8, 36), |_, row| row.id.as_str().into()).faint().shrinks().rank(1),
     ];
 

@@ -84,9 +84,13 @@ impl Grants {
         Some(())
     }
 
-    /// Whether the name of some grant, without the prefix for its kind, passes the test of a filter.
-    pub(super) fn any_name(&self, test: &dyn Fn(&str) -> bool) -> bool {
-        self.all().any(|(label, _)| test(label.rsplit(':').next().unwrap_or(&label)))
+    /// The names of the grants, without the prefix for their kind.
+    pub(super) fn names(&self) -> Vec<&str> {
+        let links = self.policies.iter().chain(&self.roles).flatten().map(|it| &*it.name);
+        let services = self.service_identities.iter().flatten().map(|it| &*it.service);
+        let nodes = self.node_identities.iter().flatten().map(|it| &*it.node);
+        let templates = self.templated_policies.iter().flatten().flat_map(|it| [&*it.template_name, it.name()]);
+        links.chain(services).chain(nodes).chain(templates).filter(|name| !name.is_empty()).collect()
     }
 
     pub(crate) fn fields(&self) -> impl Iterator<Item = Field> {

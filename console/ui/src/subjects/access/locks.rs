@@ -8,20 +8,27 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use shared_api::session::Session;
 use shared_i18n::t;
+use shared_lists::field::Row;
+use shared_lists::rows::session::LockRow;
 
-use super::sessions::SESSIONS;
+use super::sessions::{self, SESSIONS};
 use crate::messages::field::Field;
 use crate::messages::json_request::JsonRequest;
 use crate::messages::{KindId, Screen};
 use crate::model::Model;
 use crate::model::kind::ObjectKind;
 use crate::model::kind::column::Column;
+use crate::model::kind::column::shared_column;
 use crate::model::kind::detail::Detail;
 use crate::model::kind::resource::{self, Resource};
+use crate::model::kind::row_filter::Definition;
 use crate::subjects::keys::kind::key_ref;
 
-pub static LOCKS: ObjectKind =
-    ObjectKind::of_resource::<Lock>(KindId::Locks, Screen::List(KindId::Locks), || t!("locked keys"));
+pub static LOCKS: ObjectKind = ObjectKind {
+    // A filter also searches the holder's name and node.
+    watch: |model, watch| watch.lists.extend(LOCKS.is_filtered(model).then_some(KindId::Sessions)),
+    ..ObjectKind::of_resource::<Lock>(KindId::Locks, Screen::List(KindId::Locks), || t!("locked keys"))
+};
 
 /// A key without its value.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -42,15 +49,23 @@ pub(super) fn keys_of<'a>(model: &'a Model, session: &str) -> Option<&'a [String
     resources.is_known(KindId::Locks).then(|| found.map_or(&[][..], |at| &locks[at].session_keys))
 }
 
+fn listed<'a>(model: &'a Model, lock: &'a Lock) -> LockRow<'a> {
+    let holder = sessions::find(model, &lock.session);
+    let session_name = holder.map(|session| &*session.name);
+    LockRow { key: &lock.key, session_id: &lock.session, session_name, node: holder.map(|session| &*session.node) }
+}
+
 impl Resource for Lock {
     const PATH: &'static str = "/v1/kv/";
     const IS_KEY_SCAN: bool = true;
     const PERMISSION: &'static str = "key:read";
     const NEEDS_ACLS: bool = false;
     const COLUMNS: &'static [Column<Self>] = &[
-        Column::<Self>::new("KEY", &["key"], (16, 16), |_, row| row.key.as_str().into()).strong().searched().grows(),
-        Column::<Self>::new("SESSION", &["session"], (36, 36), |_, row| row.session.as_str().into()).searched(),
+        shared_column!("KEY", LockRow::KEY, (16, 16), listed).strong().grows(),
+        shared_column!("SESSION", LockRow::SESSION_ID, (36, 36), listed),
     ];
+    const DEFINITION: Option<Definition<Self>> =
+        Some(Definition { fields: LockRow::fields, value: |model, row, at| listed(model, row).value(at), lacks: &[] });
 
     fn kind() -> &'static ObjectKind {
         &LOCKS

@@ -3,12 +3,13 @@
 use console_plan::document::ObjectType;
 use shared_api::acl::{Policy, PolicyStub};
 use shared_i18n::t;
+use shared_lists::value::Value;
 
 use crate::messages::KindId;
 use crate::messages::field::{FIELDS_MAX, Field};
 use crate::messages::json_request::JsonRequest;
 use crate::model::kind::ObjectKind;
-use crate::model::kind::column::{Column, Value};
+use crate::model::kind::column::Column;
 use crate::model::kind::detail::{Detail, DetailRequest};
 use crate::model::kind::key_set::KeySet;
 use crate::model::kind::resource::Resource;
@@ -34,12 +35,11 @@ impl Resource for PolicyStub {
     const PERMISSION: &'static str = "acl:read";
     const NEEDS_ACLS: bool = true;
     const COLUMNS: &'static [Column<Self>] = &[
-        Column::<Self>::new("NAME", &["name"], (8, 32), |_, row| row.name.as_str().into()).strong().searched(),
+        Column::<Self>::new("NAME", &["name"], (8, 32), |_, row| row.name.as_str().into()).strong(),
         Column::<Self>::new("DESCRIPTION", &["description"], (11, 11), |_, row| row.description.as_str().into())
-            .searched()
             .grows(),
         Column::<Self>::new("DATACENTERS", &["datacenters"], (11, 24), |_, row| {
-            row.datacenters.as_deref().map_or("all".into(), Value::Texts)
+            row.datacenters.as_deref().map_or("all".into(), Value::names)
         })
         .rank(1),
         Column::<Self>::new("ID", &["id"], (8, 36), |_, row| row.id.as_str().into()).faint().rank(2),

@@ -3,6 +3,7 @@
 use console_plan::document::ObjectType;
 use serde::{Deserialize, Serialize};
 use shared_i18n::t;
+use shared_lists::value::Value;
 
 use crate::messages::KindId;
 use crate::messages::field::Field;
@@ -37,13 +38,11 @@ impl Resource for RoleRow {
     const PERMISSION: &'static str = "acl:read";
     const NEEDS_ACLS: bool = true;
     const COLUMNS: &'static [Column<Self>] = &[
-        Column::<Self>::new("NAME", &["name"], (8, 32), |_, row| row.name.as_str().into()).strong().searched(),
+        Column::<Self>::new("NAME", &["name"], (8, 32), |_, row| row.name.as_str().into()).strong(),
         Column::<Self>::new("GRANTS", &["grants", "policy"], (10, 10), |_, row| row.grants.text().into())
-            .more(|row, test| row.grants.any_name(test))
-            .searched()
+            .more(|row| Value::Names(row.grants.names()))
             .grows(),
         Column::<Self>::new("DESCRIPTION", &["description"], (11, 40), |_, row| row.description.as_str().into())
-            .searched()
             .rank(1),
         Column::<Self>::new("ID", &["id"], (8, 36), |_, row| row.id.as_str().into()).faint().rank(2),
     ];

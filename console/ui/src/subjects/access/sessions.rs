@@ -1,22 +1,28 @@
 //! Sessions, and the keys that they hold. A session ID can release locks, so none is recorded.
 
+use std::io::Read;
 use std::time::Duration;
 
 use console_plan::document::ObjectType;
 use shared_api::session::Session;
 use shared_cluster::locks;
 use shared_i18n::t;
+use shared_lists::field::Row;
+use shared_lists::rows::session::SessionRow;
 
 use super::locks::{Lock, keys_of};
 use crate::messages::KindId;
 use crate::messages::field::Field;
 use crate::messages::object::{Named, short_id};
+use crate::model::Model;
 use crate::model::kind::ObjectKind;
-use crate::model::kind::column::{Column, Value};
+use crate::model::kind::column::Column;
+use crate::model::kind::column::shared_column;
 use crate::model::kind::detail::{Detail, DetailRequest};
 use crate::model::kind::key_set::KeySet;
 use crate::model::kind::object::Location;
 use crate::model::kind::resource::{self, Resource};
+use crate::model::kind::row_filter::Definition;
 use crate::model::kind::verb::ListVerb;
 use crate::model::kind::writable::Writable;
 use crate::model::rollout::is_plain;
@@ -27,10 +33,10 @@ use crate::subjects::members::kind::node_ref;
 const LISTED: ObjectKind = super::definition::<Session>(KindId::Sessions, || t!("sessions and locks"));
 
 pub static SESSIONS: ObjectKind = ObjectKind {
-    // Finding the locks costs a read of all keys, so only a pane in focus that has sessions asks for them.
+    // Finding the locks costs a read of all keys, so only a pane in focus or a filter asks for them.
     watch: |model, watch| {
         let is_shown = !model.setup.is_headless && model.focused() == &SESSIONS;
-        if is_shown && !model.cluster.resources.rows::<Session>().is_empty() {
+        if (is_shown || SESSIONS.is_filtered(model)) && !model.cluster.resources.rows::<Session>().is_empty() {
             watch.lists.push(KindId::Locks);
         }
     },
@@ -67,25 +73,22 @@ impl Resource for Session {
     const PERMISSION: &'static str = "session:read";
     const NEEDS_ACLS: bool = false;
     const COLUMNS: &'static [Column<Self>] = &[
-        Column::<Self>::new("NAME", &["name", "session"], (8, 32), |_, row| row.name.as_str().into())
-            .strong()
-            .searched(),
-        Column::<Self>::new("NODE", &["node"], (6, 32), |_, row| row.node.as_str().into()).searched(),
-        Column::<Self>::new("LOCKS", &["locks", "lock", "key"], (12, 48), |model, row| {
-            Value::known(keys_of(model, &row.id), Value::Texts)
-        })
-        .title(|model| (!model.setup.is_headless).then_some("LOCKS".into()))
-        .searched()
-        .shrinks()
-        .rank(1),
-        Column::<Self>::new("TTL", &["ttl"], (3, 8), |_, row| row.ttl.as_str().into()).right().rank(2),
-        Column::<Self>::new("BEHAVIOR", &["behavior"], (8, 8), |_, row| row.behavior.as_str().into()).rank(3),
-        Column::<Self>::new("CHECKS", &["check", "checks"], (6, 32), |_, row| {
-            Value::Texts(row.node_checks.as_deref().unwrap_or(&row.checks))
-        })
-        .rank(4),
-        Column::<Self>::new("ID", &["id"], (8, 36), |_, row| row.id.as_str().into()).searched().faint().grows(),
+        shared_column!("NAME", SessionRow::NAME, (8, 32), listed).strong(),
+        shared_column!("NODE", SessionRow::NODE, (6, 32), listed),
+        shared_column!("LOCKS", SessionRow::KEYS, (12, 48), listed)
+            .title(|model| (!model.setup.is_headless).then_some("LOCKS".into()))
+            .shrinks()
+            .rank(1),
+        shared_column!("TTL", SessionRow::TTL, (3, 8), listed).right().rank(2),
+        shared_column!("BEHAVIOR", SessionRow::BEHAVIOR, (8, 8), listed).rank(3),
+        shared_column!("CHECKS", SessionRow::CHECKS, (6, 32), listed).rank(4),
+        shared_column!("ID", SessionRow::ID, (8, 36), listed).faint().grows(),
     ];
+    const DEFINITION: Option<Definition<Self>> = Some(Definition {
+        fields: SessionRow::fields,
+        value: |model, row, at| listed(model, row).value(at),
+        lacks: &[],
+    });
 
     fn kind() -> &'static ObjectKind {
         &SESSIONS
@@ -120,6 +123,33 @@ impl Resource for Session {
 
     fn copied(&self) -> Vec<String> {
         vec![self.id.clone(), self.name.clone(), self.node.clone()]
+    }
+
+    /// The sessions in the order of their IDs, by which [`find`] searches them.
+    fn decode(body: &mut dyn Read) -> serde_json::Result<Vec<Self>> {
+        let mut sessions = resource::decode_list::<Self>(body)?;
+        sessions.sort_by(|one, other| one.id.cmp(&other.id));
+        Ok(sessions)
+    }
+}
+
+pub(super) fn find<'a>(model: &'a Model, id: &str) -> Option<&'a Session> {
+    let sessions = model.cluster.resources.rows::<Session>();
+    sessions.binary_search_by(|session| session.id.as_str().cmp(id)).ok().map(|at| &sessions[at])
+}
+
+fn listed<'a>(model: &'a Model, session: &'a Session) -> SessionRow<'a> {
+    let of_services = session.service_checks.iter().flatten().map(|check| &check.id);
+    let checks = session.checks.iter().chain(session.node_checks.iter().flatten()).chain(of_services);
+    SessionRow {
+        id: &session.id,
+        name: &session.name,
+        node: &session.node,
+        ttl: &session.ttl,
+        behavior: &session.behavior,
+        checks: checks.map(String::as_str).collect(),
+        keys: keys_of(model, &session.id).map(|keys| keys.iter().map(String::as_str).collect()),
+        create_index: session.create_index,
     }
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 use console_plan::document::ObjectType;
 use serde::{Deserialize, Serialize};
 use shared_i18n::t;
+use shared_lists::value::Value;
 use shared_time::WallTime;
 
 use super::auth_methods::AUTH_METHODS;
@@ -16,7 +17,7 @@ use crate::messages::object::{Named, short_id};
 use crate::messages::token_draft::Grants;
 use crate::model::Model;
 use crate::model::kind::ObjectKind;
-use crate::model::kind::column::{Column, Value};
+use crate::model::kind::column::Column;
 use crate::model::kind::detail::Detail;
 use crate::model::kind::key_set::KeySet;
 use crate::model::kind::resource::Resource;
@@ -38,30 +39,25 @@ impl Resource for TokenRow {
     const COLUMNS: &'static [Column<Self>] = &[
         Column::<Self>::new("DESCRIPTION", &["description"], (11, 40), |_, row| row.description.as_str().into())
             .strong()
-            .searched()
             .shrinks(),
         Column::<Self>::new("ACCESSOR", &["accessor", "id"], (8, 36), |_, row| row.accessor.as_str().into())
-            .searched()
             .faint()
             .shrinks(),
         Column::<Self>::new("GRANTS", &["policy", "policies", "role", "roles"], (10, 24), |_, row| {
             row.grants.text().into()
         })
-        .more(|row, test| row.grants.any_name(test))
-        .searched()
+        .more(|row| Value::Names(row.grants.names()))
         .grows(),
         Column::<Self>::new("EXPIRES", &["expires"], (7, 19), |_, row| {
             row.expiration_time.as_deref().unwrap_or_default().into()
         })
         .cut()
         .rank(2),
-        Column::<Self>::new("LOGIN", &["login", "method"], (5, 20), |_, row| row.auth_method.as_str().into())
-            .searched()
-            .rank(1),
-        Column::<Self>::new("NAME", &["name"], (4, 32), |_, row| row.name.as_str().into()).searched().shrinks().rank(3),
+        Column::<Self>::new("LOGIN", &["login", "method"], (5, 20), |_, row| row.auth_method.as_str().into()).rank(1),
+        Column::<Self>::new("NAME", &["name"], (4, 32), |_, row| row.name.as_str().into()).shrinks().rank(3),
         // The columns AGE and IN USE tell a rotated token from its successor.
         Column::<Self>::new("AGE", &["created", "age"], (3, 6), |_, row| Value::known(row.created_at(), Value::Age))
-            .right(),
+            .age(),
         Column::<Self>::new(
             "IN USE",
             &["in_use"],

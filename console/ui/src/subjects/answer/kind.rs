@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use shared_cluster::inquiry::{AnswerRow, Question, Subject};
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
+use shared_lists::value::Value;
 
 use super::view;
 use crate::cluster::inquiry::Inquiry;
@@ -65,19 +66,16 @@ impl Rows for AnswerRows {
 
     // All columns have the filter name `text`, so their titles, which depend on the question, tell them apart.
     const COLUMNS: &'static [Column<AnswerRow>] = &[
-        Column::<AnswerRow>::new("", &["text"], (16, 56), |_, row| row.cells[0].as_str().into())
+        Column::<AnswerRow>::new("", &["text"], (16, 56), |_, row| Value::prose(&row.cells[0]))
             .title(|model| title(model, 0))
             .strong()
-            .shrinks()
-            .searched(),
-        Column::<AnswerRow>::new("", &["text"], (16, 36), |_, row| row.cells[1].as_str().into())
+            .shrinks(),
+        Column::<AnswerRow>::new("", &["text"], (16, 36), |_, row| Value::prose(&row.cells[1]))
             .title(|model| title(model, 1))
-            .shrinks()
-            .searched(),
-        Column::<AnswerRow>::new("", &["text"], (28, 28), |_, row| row.cells[2].as_str().into())
+            .shrinks(),
+        Column::<AnswerRow>::new("", &["text"], (28, 28), |_, row| Value::prose(&row.cells[2]))
             .title(|model| title(model, 2))
-            .grows()
-            .searched(),
+            .grows(),
     ];
     const SORT: Option<usize> = None;
 

@@ -2,29 +2,35 @@
 
 use std::collections::BTreeMap;
 use std::io::Read;
+use std::sync::Arc;
 
 use console_plan::document::ObjectType;
 use serde::{Deserialize, Serialize};
-use shared_cluster::health::Health;
 use shared_cluster::mark::Mark;
 use shared_cluster::wording;
 use shared_i18n::t;
+use shared_lists::field::Row;
+use shared_lists::rows::check::CheckRow;
+use shared_lists::rows::instance::{Checks, InstanceRow as Listed};
+use shared_lists::rows::service::Placement;
 
 use crate::messages::field::Field;
 use crate::messages::json_request::JsonRequest;
 use crate::messages::object::ObjectRef;
 use crate::messages::{KindId, Screen};
 use crate::model::Model;
-use crate::model::kind::column::{Column, Value};
+use crate::model::kind::column::Column;
+use crate::model::kind::column::shared_column;
 use crate::model::kind::detail::Detail;
 use crate::model::kind::key_set::KeySet;
 use crate::model::kind::object::Location;
 use crate::model::kind::resource::{self, Resource};
+use crate::model::kind::row_filter::Definition;
 use crate::model::kind::verb::ListVerb;
 use crate::model::kind::writable::Writable;
 use crate::model::kind::{ObjectKind, Open};
 use crate::panes::navigation;
-use crate::subjects::instances::kind::{instance_json, instance_ref, metadata};
+use crate::subjects::instances::kind::{instance_json, instance_ref};
 use crate::subjects::target;
 
 pub static ALL_INSTANCES: ObjectKind = ObjectKind {
@@ -56,10 +62,11 @@ pub(crate) struct InstanceRow {
     pub(crate) node: String,
     address: String,
     port: u64,
-    health: Health,
     tags: Vec<String>,
-    meta: Vec<String>,
-    node_meta: Vec<String>,
+    meta: BTreeMap<String, String>,
+    node_meta: Arc<BTreeMap<String, String>>,
+    /// The checks of the instance and of its node.
+    checks: Vec<Arc<CheckDump>>,
 }
 
 impl InstanceRow {
@@ -67,15 +74,34 @@ impl InstanceRow {
         let checks = node.checks.iter().flatten().filter(|it| it.service_id.is_empty() || it.service_id == service.id);
         Self {
             key: format!("{}/{}", node.node, service.id),
-            health: checks.map(|check| Health::parse(&check.status)).min().unwrap_or(Health::Passing),
+            checks: checks.cloned().collect(),
             service: service.service,
             service_id: service.id,
             node: node.node.clone(),
             address: if service.address.is_empty() { node.address.clone() } else { service.address },
             port: service.port,
             tags: service.tags.unwrap_or_default(),
-            meta: service.meta.iter().flat_map(metadata).collect(),
-            node_meta: node.meta.iter().flat_map(metadata).collect(),
+            meta: service.meta.unwrap_or_default(),
+            node_meta: node.meta.clone().unwrap_or_default(),
+        }
+    }
+
+    pub(crate) fn placement(&self) -> Placement<'_> {
+        let health = self.listed().health();
+        Placement { node: &self.node, node_meta: Some(&self.node_meta), meta: Some(&self.meta), health }
+    }
+
+    fn listed(&self) -> Listed<'_> {
+        Listed {
+            service: &self.service,
+            node: &self.node,
+            id: &self.service_id,
+            address: Some(&self.address),
+            port: self.port,
+            tags: &self.tags,
+            meta: Some(&self.meta),
+            node_meta: Some(&self.node_meta),
+            checks: self,
         }
     }
 
@@ -84,25 +110,35 @@ impl InstanceRow {
     }
 }
 
+impl Checks for InstanceRow {
+    fn each<'a>(&'a self, see: &mut dyn FnMut(CheckRow<'a>)) {
+        for CheckDump { check_id, name, service_id, status, output } in self.checks.iter().map(Arc::as_ref) {
+            let service = if service_id.is_empty() { "" } else { &self.service };
+            see(CheckRow { node: &self.node, id: check_id, name, service, status, output });
+        }
+    }
+}
+
+fn listed<'a>(_: &Model, row: &'a InstanceRow) -> Listed<'a> {
+    row.listed()
+}
+
 impl Resource for InstanceRow {
     const PATH: &'static str = ObjectType::Instance.list_path();
     const PERMISSION: &'static str = "service:read";
     const NEEDS_ACLS: bool = false;
     const COLUMNS: &'static [Column<Self>] = &[
-        Column::<Self>::new("STATUS", &["status"], (8, 8), |_, row| row.health.word().into())
-            .order(|_, row| row.health as u64)
-            .mark(|model, row| row.mark(model)),
-        Column::<Self>::new("SERVICE", &["service"], (12, 40), |_, row| row.service.as_str().into())
-            .strong()
-            .shrinks()
-            .searched(),
-        Column::<Self>::new("NODE", &["node"], (6, 32), |_, row| row.node.as_str().into()).searched(),
-        Column::<Self>::new("ID", &["id"], (4, 32), |_, row| row.service_id.as_str().into()).searched().rank(3),
-        Column::<Self>::new("ADDRESS", &["address"], (8, 26), |_, row| Value::Address(&row.address, row.port)).rank(1),
-        Column::<Self>::new("TAGS", &["tags", "tag"], (6, 24), |_, row| Value::Texts(&row.tags)).searched().rank(2),
-        Column::<Self>::new("META", &["meta"], (12, 12), |_, row| Value::Texts(&row.meta)).searched().grows().rank(2),
-        Column::<Self>::new("NODE META", &["nodemeta"], (9, 32), |_, row| Value::Texts(&row.node_meta)).optional(),
+        shared_column!("STATUS", Listed::STATUS, (8, 8), listed).mark(|model, row| Resource::mark(row, model)),
+        shared_column!("SERVICE", Listed::SERVICE, (12, 40), listed).strong().shrinks(),
+        shared_column!("NODE", Listed::NODE, (6, 32), listed),
+        shared_column!("ID", Listed::ID, (4, 32), listed).rank(3),
+        shared_column!("ADDRESS", Listed::ADDRESS, (8, 26), listed).rank(1),
+        shared_column!("TAGS", Listed::TAGS, (6, 24), listed).rank(2),
+        shared_column!("META", Listed::META, (12, 12), listed).grows().rank(2),
+        shared_column!("NODE META", Listed::NODE_META, (9, 32), listed).optional(),
     ];
+    const DEFINITION: Option<Definition<Self>> =
+        Some(Definition { fields: Listed::fields, value: |model, row, at| listed(model, row).value(at), lacks: &[] });
 
     fn kind() -> &'static ObjectKind {
         &ALL_INSTANCES
@@ -129,7 +165,7 @@ impl Resource for InstanceRow {
     }
 
     fn mark(&self, _: &Model) -> Option<Mark> {
-        Some(wording::health_mark(self.health))
+        Some(self.listed().deciding_check().map_or(Mark::Good, |check| wording::check_mark(check.id, check.health())))
     }
 
     fn decode(body: &mut dyn Read) -> serde_json::Result<Vec<Self>> {
@@ -147,9 +183,9 @@ impl Resource for InstanceRow {
 struct NodeDump {
     node: String,
     address: String,
-    meta: Option<BTreeMap<String, String>>,
+    meta: Option<Arc<BTreeMap<String, String>>>,
     services: Option<Vec<ServiceDump>>,
-    checks: Option<Vec<CheckDump>>,
+    checks: Option<Vec<Arc<CheckDump>>>,
 }
 
 #[derive(Default, Deserialize)]
@@ -164,9 +200,13 @@ struct ServiceDump {
     meta: Option<BTreeMap<String, String>>,
 }
 
-#[derive(Default, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct CheckDump {
+    #[serde(rename = "CheckID")]
+    check_id: String,
+    name: String,
+    output: String,
     #[serde(rename = "ServiceID")]
     service_id: String,
     status: String,

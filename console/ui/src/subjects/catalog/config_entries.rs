@@ -5,12 +5,13 @@ use std::io::Read;
 use console_plan::document::ObjectType;
 use serde::{Deserialize, Serialize};
 use shared_i18n::t;
+use shared_lists::value::Value;
 
 use crate::messages::field::Field;
 use crate::messages::json_request::JsonRequest;
 use crate::messages::{KindId, Screen};
 use crate::model::kind::ObjectKind;
-use crate::model::kind::column::{Column, Value};
+use crate::model::kind::column::Column;
 use crate::model::kind::detail::Detail;
 use crate::model::kind::resource::{self, Resource};
 use crate::model::kind::verb::ListVerb;
@@ -58,10 +59,10 @@ impl Resource for ConfigEntry {
     const PERMISSION: &'static str = "service:read";
     const NEEDS_ACLS: bool = false;
     const COLUMNS: &'static [Column<Self>] = &[
-        Column::<Self>::new("KIND", &["kind"], (8, 24), |_, row| row.kind.as_str().into()).searched(),
-        Column::<Self>::new("NAME", &["name"], (8, 48), |_, row| row.name.as_str().into()).strong().searched().grows(),
+        Column::<Self>::new("KIND", &["kind"], (8, 24), |_, row| row.kind.as_str().into()),
+        Column::<Self>::new("NAME", &["name"], (8, 48), |_, row| row.name.as_str().into()).strong().grows(),
         Column::<Self>::new("PROTOCOL", &["protocol"], (8, 8), |_, row| row.protocol.as_str().into()).rank(1),
-        Column::<Self>::new("INDEX", &["index"], (5, 14), |_, row| Value::Count(row.modify_index)).right().rank(2),
+        Column::<Self>::new("INDEX", &["index"], (5, 14), |_, row| Value::Count(row.modify_index)).number().rank(2),
     ];
 
     fn kind() -> &'static ObjectKind {

@@ -5,12 +5,13 @@ use std::io::Read;
 use console_plan::document::{Fields, ObjectType, intention_side, text_of};
 use serde::{Deserialize, Serialize};
 use shared_i18n::t;
+use shared_lists::value::Value;
 
 use crate::messages::field::Field;
 use crate::messages::json_request::JsonRequest;
 use crate::messages::{KindId, Screen};
 use crate::model::kind::ObjectKind;
-use crate::model::kind::column::{Column, Value};
+use crate::model::kind::column::Column;
 use crate::model::kind::detail::Detail;
 use crate::model::kind::resource::{self, Resource};
 use crate::model::kind::verb::ListVerb;
@@ -60,16 +61,14 @@ impl Resource for Intention {
     const PERMISSION: &'static str = "intention:read";
     const NEEDS_ACLS: bool = false;
     const COLUMNS: &'static [Column<Self>] = &[
-        Column::<Self>::new("SOURCE", &["source"], (8, 32), |_, row| row.source.as_str().into()).strong().searched(),
+        Column::<Self>::new("SOURCE", &["source"], (8, 32), |_, row| row.source.as_str().into()).strong(),
         Column::<Self>::new("DESTINATION", &["destination"], (11, 32), |_, row| row.destination.as_str().into())
-            .strong()
-            .searched(),
-        Column::<Self>::new("ACTION", &["action"], (8, 8), |_, row| row.action().into()).searched(),
+            .strong(),
+        Column::<Self>::new("ACTION", &["action"], (8, 8), |_, row| row.action().into()),
         Column::<Self>::new("PRECEDENCE", &["precedence"], (10, 10), |_, row| Value::Count(row.precedence))
-            .right()
+            .number()
             .rank(2),
         Column::<Self>::new("DESCRIPTION", &["description"], (11, 11), |_, row| row.description.as_str().into())
-            .searched()
             .grows()
             .rank(1),
     ];

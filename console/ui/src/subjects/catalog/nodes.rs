@@ -3,23 +3,26 @@
 use console_plan::document::ObjectType;
 use shared_api::catalog::Node;
 use shared_cluster::mark::Mark;
-use shared_cluster::member::status_word;
 use shared_events::{MemberStatus, Pool};
 use shared_i18n::t;
+use shared_lists::field::Row;
+use shared_lists::rows::node::{NodeRow, Presence, Registration};
 
 use crate::messages::field::Field;
 use crate::messages::json_request::JsonRequest;
 use crate::messages::{KindId, Screen};
 use crate::model::Model;
 use crate::model::kind::ObjectKind;
-use crate::model::kind::column::{Column, Value};
+use crate::model::kind::column::Column;
+use crate::model::kind::column::shared_column;
 use crate::model::kind::detail::Detail;
 use crate::model::kind::key_set::KeySet;
 use crate::model::kind::object::Location;
 use crate::model::kind::resource::{self, Resource};
+use crate::model::kind::row_filter::Definition;
 use crate::model::kind::verb::ListVerb;
 use crate::model::kind::writable::Writable;
-use crate::subjects::instances::kind::metadata;
+use crate::subjects::members;
 use crate::subjects::members::detail::CATALOG_NODE;
 
 pub static CATALOG_NODES: ObjectKind = ObjectKind {
@@ -40,19 +43,16 @@ impl Resource for Node {
     const PERMISSION: &'static str = "node:read";
     const NEEDS_ACLS: bool = false;
     const COLUMNS: &'static [Column<Self>] = &[
-        Column::<Self>::new("AGENT", &["agent"], (8, 8), |model, row| agent(model, row).1.into())
-            .order(|model, row| u64::from(matches!(agent(model, row).0, Mark::Good | Mark::Quiet)))
-            .mark(|model, row| row.mark(model))
-            .searched(),
-        Column::<Self>::new("NODE", &["node", "name"], (8, 40), |_, row| row.node.as_str().into()).strong().searched(),
-        Column::<Self>::new("ADDRESS", &["address"], (8, 40), |_, row| Value::Address(&row.address, 0)).searched(),
-        Column::<Self>::new("META", &["meta"], (6, 6), |_, row| {
-            row.meta.iter().flat_map(metadata).collect::<Vec<_>>().join(" ").into()
-        })
-        .more(|row, test| row.meta.iter().flat_map(metadata).any(|pair| test(&pair)))
-        .grows()
-        .rank(1),
+        shared_column!("AGENT", NodeRow::AGENT_STATUS, (8, 8), listed).mark(|model, row| Resource::mark(row, model)),
+        shared_column!("NODE", NodeRow::NAME, (8, 40), listed).strong(),
+        shared_column!("ADDRESS", NodeRow::ADDRESS, (8, 40), listed),
+        shared_column!("META", NodeRow::META, (6, 6), listed).joined().grows().rank(1),
     ];
+    const DEFINITION: Option<Definition<Self>> = Some(Definition {
+        fields: NodeRow::fields,
+        value: |model, row, at| listed(model, row).value(at),
+        lacks: &[NodeRow::SERVICE_COUNT.field, NodeRow::SERVICE_NAMES.field, NodeRow::CHECKS.field],
+    });
 
     fn kind() -> &'static ObjectKind {
         &CATALOG_NODES
@@ -80,18 +80,35 @@ impl Resource for Node {
     }
 
     fn mark(&self, model: &Model) -> Option<Mark> {
-        Some(agent(model, self).0)
+        let row = listed(model, self);
+        Some(match row.presence {
+            Presence::Member { status: MemberStatus::Left, .. } => Mark::Warning,
+            Presence::Member { status, .. } => status.into(),
+            _ if self.meta.iter().flatten().any(|(key, value)| key == "external-node" && value == "true") => {
+                Mark::Quiet
+            }
+            Presence::NoAgent => Mark::Warning,
+            Presence::Unknown => Mark::Unknown,
+        })
     }
 }
 
-/// The state of the node's agent, as gossip has it.
-fn agent(model: &Model, node: &Node) -> (Mark, &'static str) {
-    let is_external = node.meta.as_ref().and_then(|meta| meta.get("external-node")).is_some_and(|it| it == "true");
-    match model.cluster.members.find(Pool::Lan, &node.node).map(|member| member.state.status) {
-        Some(MemberStatus::Left) => (Mark::Warning, status_word(MemberStatus::Left)),
-        Some(status) => (status.into(), status_word(status)),
-        None if is_external => (Mark::Quiet, "external"),
-        None if model.cluster.members.known => (Mark::Warning, "none"),
-        None => (Mark::Unknown, "?"),
+/// The node with what gossip knows about its agent.
+fn listed<'a>(model: &'a Model, node: &'a Node) -> NodeRow<'a> {
+    let members = &model.cluster.members;
+    let of_gossip = match members.find(Pool::Lan, &node.node) {
+        Some(member) => members::kind::listed(model, member),
+        None if members.known => {
+            NodeRow { presence: Presence::NoAgent, registration: Registration::NotExpected, ..NodeRow::default() }
+        }
+        None => NodeRow::default(),
+    };
+    NodeRow {
+        name: &node.node,
+        address: &node.address,
+        port: 0,
+        id: Some(&node.id),
+        meta: node.meta.as_ref(),
+        ..of_gossip
     }
 }

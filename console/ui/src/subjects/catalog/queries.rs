@@ -3,11 +3,12 @@
 use console_plan::document::ObjectType;
 use serde::{Deserialize, Serialize};
 use shared_i18n::t;
+use shared_lists::value::Value;
 
 use crate::messages::field::Field;
 use crate::messages::{KindId, Screen};
 use crate::model::kind::ObjectKind;
-use crate::model::kind::column::{Column, Value};
+use crate::model::kind::column::Column;
 use crate::model::kind::detail::Detail;
 use crate::model::kind::resource::Resource;
 use crate::model::kind::verb::ListVerb;
@@ -70,12 +71,11 @@ impl Resource for QueryRow {
     const PERMISSION: &'static str = "query:read";
     const NEEDS_ACLS: bool = false;
     const COLUMNS: &'static [Column<Self>] = &[
-        Column::<Self>::new("NAME", &["name"], (8, 32), |_, row| row.name.as_str().into()).strong().searched(),
-        Column::<Self>::new("SERVICE", &["service"], (8, 32), |_, row| row.service.service.as_str().into()).searched(),
+        Column::<Self>::new("NAME", &["name"], (8, 32), |_, row| row.name.as_str().into()).strong(),
+        Column::<Self>::new("SERVICE", &["service"], (8, 32), |_, row| row.service.service.as_str().into()),
         Column::<Self>::new("TAGS", &["tags", "tag"], (6, 24), |_, row| {
-            Value::Texts(row.service.tags.as_deref().unwrap_or_default())
+            Value::names(row.service.tags.as_deref().unwrap_or_default())
         })
-        .searched()
         .rank(1),
         Column::<Self>::new("FAILOVER", &["failover"], (16, 16), |_, row| row.service.failover.text().into()).grows(),
         Column::<Self>::new("ID", &["id"], (8, 36), |_, row| row.id.as_str().into()).faint().rank(2),

@@ -2,13 +2,14 @@
 
 use shared_api::changes::{Change, ChangeKey};
 use shared_i18n::t;
+use shared_lists::value::Value;
 
-use crate::cluster::event_log::change_entry::{action_word, authors, label};
+use crate::cluster::event_log::change_entry::{action_word, author_names, authors, label};
 use crate::cluster::event_log::object_word;
 use crate::messages::{KindId, Screen, Source};
 use crate::model::Model;
 use crate::model::kind::ObjectKind;
-use crate::model::kind::column::{Column, Heading, Value};
+use crate::model::kind::column::{Column, Heading};
 use crate::model::kind::lists::Rows;
 use crate::model::kind::verb::ListVerb;
 use crate::subjects::events::kind::EVENTS;
@@ -51,24 +52,22 @@ impl Rows for ChangeRows {
     type Key = ChangeKey;
 
     const COLUMNS: &'static [Column<Change>] = &[
-        Column::<Change>::new("TIME", &["time"], (8, 12), |_, row| Value::Clock(row.time)).faint(),
-        Column::<Change>::new("KIND", &["kind"], (4, 7), |_, row| object_word(row.object.kind).into()).searched(),
+        Column::<Change>::new("TIME", &["time"], (8, 12), |_, row| Value::Clock(row.time)).time().faint(),
+        Column::<Change>::new("KIND", &["kind"], (4, 7), |_, row| object_word(row.object.kind).into()),
         Column::<Change>::new("NAME", &["name", "object"], (22, 22), |_, row| label(&row.object).into())
-            .more(|row, test| test(&row.object.name) || test(&row.object.id))
+            .more(|row| Value::Names(vec![&row.object.name, &row.object.id]))
             .strong()
-            .searched()
             .grows(),
-        Column::<Change>::new("ACTION", &["what", "action"], (7, 12), |_, row| action_word(row).into()).searched(),
-        Column::<Change>::new("COUNT", &["times", "count"], (5, 11), |_, row| Value::Count(row.count)).right(),
+        Column::<Change>::new("ACTION", &["what", "action"], (7, 12), |_, row| action_word(row).into()),
+        Column::<Change>::new("COUNT", &["times", "count"], (5, 11), |_, row| Value::Count(row.count)).number(),
         Column::<Change>::new("AUTHOR", &["author"], (6, 28), |_, row| Value::known(authors(row), Value::from))
-            .more(|row, test| row.authors().any(|author| test(&author.description) || test(&author.accessor_id)))
+            .more(|row| Value::Names(author_names(row)))
             .title(|model| (!model.cluster.private.changes.is_compared()).then_some("AUTHOR".into()))
-            .searched()
             .shrinks()
             .rank(1),
         Column::<Change>::new("NODE", &["node"], (4, 32), |_, row| row.object.node.as_str().into()).optional(),
         Column::<Change>::new("ID", &["id"], (8, 36), |_, row| row.object.id.as_str().into()).optional(),
-        Column::<Change>::new("INDEX", &["index"], (5, 14), |_, row| Value::Count(row.index)).right().optional(),
+        Column::<Change>::new("INDEX", &["index"], (5, 14), |_, row| Value::Count(row.index)).number().optional(),
     ];
     const SORT: Option<usize> = None;
 

@@ -1,8 +1,8 @@
 //! The details of a check, alone and as a part of those of its instance or node.
 
-use shared_cluster::health::{Health, SERF_HEALTH, is_maintenance};
 use shared_cluster::wording;
 use shared_i18n::t;
+use shared_lists::health::{Health, SERF_HEALTH, is_maintenance};
 use shared_text::format;
 use shared_time::WallTime;
 

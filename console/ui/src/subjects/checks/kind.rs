@@ -4,6 +4,9 @@ use shared_cluster::change_request::quoted;
 use shared_cluster::mark::Mark;
 use shared_cluster::wording;
 use shared_i18n::t;
+use shared_lists::field::Row;
+use shared_lists::rows::check::CheckRow;
+use shared_lists::value::Value;
 
 use crate::messages::check::{Check, CheckKey};
 use crate::messages::connection::Listing;
@@ -11,11 +14,13 @@ use crate::messages::json_request::JsonRequest;
 use crate::messages::{KindId, Screen, Source};
 use crate::model::Model;
 use crate::model::kind::ObjectKind;
-use crate::model::kind::column::{Column, Value};
+use crate::model::kind::column::Column;
+use crate::model::kind::column::shared_column;
 use crate::model::kind::key_set::KeySet;
 use crate::model::kind::lists::Rows;
 use crate::model::kind::object::Location;
 use crate::model::kind::pane::PaneSpec;
+use crate::model::kind::row_filter::Definition;
 use crate::panes::navigation;
 use crate::subjects::services::{self, layout};
 use crate::table::table_state::TableState;
@@ -60,31 +65,25 @@ impl Rows for CheckRows {
     type Key = CheckKey;
 
     const COLUMNS: &'static [Column<Check>] = &[
-        Column::<Check>::new("SERVICE", &["service"], (6, 36), |_, row| row.subject().into()).strong().searched(),
-        Column::<Check>::new("NODE", &["node"], (5, 24), |_, row| row.node.as_str().into()).searched(),
-        Column::<Check>::new("CHECK", &["check"], (6, 24), |_, row| row.name.as_str().into())
-            .more(|row, test| test(&row.id))
-            .searched()
-            .optional(),
-        Column::<Check>::new("STATUS", &["status"], (8, 8), |_, row| row.status.as_str().into())
-            .mark(|_, row| Some(wording::check_mark(&row.id, row.health)))
-            .order(|_, row| row.health as u64)
-            .searched()
-            .optional(),
+        shared_column!("SERVICE", CheckRow::SERVICE, (6, 36), listed).strong(),
+        shared_column!("NODE", CheckRow::NODE, (5, 24), listed),
+        shared_column!("CHECK", CheckRow::NAME, (6, 24), listed).optional(),
+        shared_column!("STATUS", CheckRow::STATUS, (8, 8), listed).mark(Self::mark).optional(),
         // The status word comes first: the glyph alone may be unclear.
         Column::<Check>::new("OUTPUT", &["output"], (10, 10), |model, row| {
             let flaps =
                 row.flaps(model.cluster.now).map_or(String::new(), |count| format!(", flapped {count}x in 10m"));
-            format!("{}{flaps}{}", row.status, row.words()).into()
+            Value::prose(format!("{}{flaps}{}", row.status, row.words()))
         })
-        .searched()
         .grows(),
         Column::<Check>::new("SINCE", &["since"], (0, 7), |model, row| {
-            Value::since(model, row.since, Some(row.history.latest().at)).unwrap_or(Value::Empty)
+            Value::since(model.cluster.now, row.since, Some(row.history.latest().at)).unwrap_or(Value::Empty)
         })
-        .right()
+        .age()
         .faint(),
     ];
+    const DEFINITION: Option<Definition<Check>> =
+        Some(Definition { fields: CheckRow::fields, value: |model, row, at| listed(model, row).value(at), lacks: &[] });
     const SORT: Option<usize> = None;
 
     fn table(model: &Model) -> &TableState<CheckKey> {
@@ -114,4 +113,9 @@ impl Rows for CheckRows {
     fn mark(_: &Model, row: &Check) -> Option<Mark> {
         Some(wording::check_mark(&row.id, row.health))
     }
+}
+
+fn listed<'a>(_: &Model, check: &'a Check) -> CheckRow<'a> {
+    let Check { node, id, name, service, status, output, .. } = check;
+    CheckRow { node, id, name, service, status, output }
 }

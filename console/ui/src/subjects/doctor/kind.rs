@@ -4,6 +4,7 @@ use shared_cluster::mark::Mark;
 use shared_diagnosis::{Finding, Rule};
 use shared_events::Pool;
 use shared_i18n::t;
+use shared_lists::value::Value;
 
 use super::{update, view};
 use crate::messages::field::Field;
@@ -51,15 +52,13 @@ impl Rows for FindingRows {
 
     const COLUMNS: &'static [Column<Finding>] = &[
         Column::<Finding>::new("SEVERITY", &["severity"], (8, 8), |_, row| row.severity.word().into())
-            .mark(|_, row| Some(row.severity.into()))
-            .searched(),
-        Column::<Finding>::new("RULE", &["id", "rule"], (12, 28), |_, row| row.id.id().into()).searched().rank(1),
+            .mark(|_, row| Some(row.severity.into())),
+        Column::<Finding>::new("RULE", &["id", "rule"], (12, 28), |_, row| row.id.id().into()).rank(1),
         Column::<Finding>::new("SUBJECT", &["subject"], (14, 32), |_, row| row.subject.as_str().into())
             .shrinks()
-            .strong()
-            .searched(),
-        Column::<Finding>::new("EVIDENCE", &["evidence"], (44, 44), |_, row| row.row_text().into()).searched().grows(),
-        Column::<Finding>::new("FIX", &["fix"], (10, 60), |_, row| row.fix.as_str().into()).optional(),
+            .strong(),
+        Column::<Finding>::new("EVIDENCE", &["evidence"], (44, 44), |_, row| Value::prose(row.row_text())).grows(),
+        Column::<Finding>::new("FIX", &["fix"], (10, 60), |_, row| Value::prose(&row.fix)).optional(),
     ];
     const SORT: Option<usize> = None;
 

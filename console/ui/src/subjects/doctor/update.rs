@@ -1,7 +1,7 @@
 //! Starts the doctor for its screen, and takes the findings.
 
-use shared_cluster::health::Health;
 use shared_cluster::mark::Mark;
+use shared_lists::health::Health;
 use shared_time::WallTime;
 
 use crate::cluster::Cluster;

@@ -5,13 +5,14 @@ use std::borrow::Cow;
 use shared_cluster::election::{Election, ElectionKey, OutageDuration};
 use shared_cluster::wording::{self, election_text};
 use shared_i18n::t;
+use shared_lists::value::Value;
 use shared_text::format;
 
 use crate::messages::field::Field;
 use crate::messages::{KindId, Screen};
 use crate::model::Model;
 use crate::model::kind::ObjectKind;
-use crate::model::kind::column::{Column, Value};
+use crate::model::kind::column::Column;
 use crate::model::kind::detail::Detail;
 use crate::model::kind::lists::Rows;
 use crate::model::kind::pane::PaneSpec;
@@ -59,16 +60,13 @@ impl Rows for ElectionRows {
     type Key = ElectionKey;
 
     const COLUMNS: &'static [Column<Election>] = &[
-        Column::<Election>::new("TERM", &["term"], (4, 9), |_, row| Value::Count(row.term)).strong().right().searched(),
-        Column::<Election>::new("AT", &["at"], (8, 12), |_, row| Value::DateTime(row.at)),
-        Column::<Election>::new("CAND.", &["candidate"], (6, 16), |_, row| row.candidate.as_str().into())
-            .shrinks()
-            .searched(),
+        Column::<Election>::new("TERM", &["term"], (4, 9), |_, row| Value::Count(row.term)).strong().number(),
+        Column::<Election>::new("AT", &["at"], (8, 12), |_, row| Value::DateTime(row.at)).time(),
+        Column::<Election>::new("CAND.", &["candidate"], (6, 16), |_, row| row.candidate.as_str().into()).shrinks(),
         Column::<Election>::new("CAUSE", &["cause"], (12, 12), |_, row| match row.cause.as_str() {
             "" => Value::Unknown,
-            cause => shared_cluster::wording::election_text::cause(cause).into(),
+            cause => Value::prose(wording::election_text::cause(cause)),
         })
-        .searched()
         .grows(),
         vote::<0>(),
         vote::<1>(),
@@ -80,13 +78,12 @@ impl Rows for ElectionRows {
         Column::<Election>::new("TALLY", &["tally"], (5, 5), |_, row| {
             Value::known(row.granted_votes(), |n| Value::Count(n.into()))
         })
-        .right(),
+        .number(),
         Column::<Election>::new("NEED", &["need"], (4, 4), |_, row| Value::known(row.need, |n| Value::Count(n.into())))
-            .right()
+            .number()
             .rank(4),
         Column::<Election>::new("RESULT", &["result"], (9, 9), |_, row| wording::outcome_word(row.outcome).0.into())
-            .mark(|_, row| Some(wording::outcome_word(row.outcome).1))
-            .searched(),
+            .mark(|_, row| Some(wording::outcome_word(row.outcome).1)),
         Column::<Election>::new("NO WRITES", &["no_writes"], (6, 9), |_, row| match row.outage {
             Some(OutageDuration::Millis(ms)) => Value::Millis(ms),
             Some(OutageDuration::Unknown) => Value::Unknown,
@@ -94,7 +91,6 @@ impl Rows for ElectionRows {
         })
         .title(|model| Some(if model.layout() == Layout::Wide { "NO WRITES" } else { "OUTAGE" }.into()))
         .duration()
-        .right()
         .rank(2),
     ];
     /// The list keeps the order of its data, in which the newest election comes first.

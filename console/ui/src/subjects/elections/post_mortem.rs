@@ -9,6 +9,7 @@ use shared_time::WallTime;
 use crate::cluster::event_log::Kind;
 use crate::messages::connection::AgentKind;
 use crate::model::Model;
+use crate::model::kind::column::cell_text;
 use crate::model::kind::lists::{self, List};
 
 /// The report includes events from this long before the first failed attempt.
@@ -92,7 +93,7 @@ fn no_writes(model: &Model, election: &Election) -> String {
             .is_some_and(|row| row.key() == election.key())
     });
     match (at, column) {
-        (Some(at), Some(column)) => match list.value(model, at, column).text(model).as_ref() {
+        (Some(at), Some(column)) => match cell_text(model, &list.value(model, at, column)).as_ref() {
             "?" => t!("unknown").to_owned(),
             "-" => t!("none").to_owned(),
             text => text.to_owned(),

@@ -3,20 +3,23 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use shared_api::changes::Change;
 use shared_cluster::election::{Election, Outcome};
 use shared_cluster::mark::Mark;
 use shared_events::Level;
 use shared_i18n::t;
+use shared_lists::field::Row;
+use shared_lists::order::SortKey;
+use shared_lists::value::Value;
 use shared_time::WallTime;
 
 use super::view;
-use crate::cluster::event_log::{Entry, EventLog, EventView, Kind, Kinds, change_entry, level_word};
+use crate::cluster::event_log::{Entry, EntryRow, EventLog, EventView, Kind, Kinds, level_word};
 use crate::messages::field::Field;
 use crate::messages::object::RowId;
 use crate::messages::{Effect, KindId, Motion, Screen};
 use crate::model::Model;
-use crate::model::kind::column::{Column, Heading, SortKey, Value};
+use crate::model::kind::column::shared_column;
+use crate::model::kind::column::{Column, Heading};
 use crate::model::kind::detail::Detail;
 use crate::model::kind::key_set::KeySet;
 use crate::model::kind::lists::List;
@@ -27,6 +30,7 @@ use crate::panes::navigation;
 use crate::subjects::changes;
 use crate::subjects::changes::notes::notes;
 use crate::subjects::elections::kind::election_detail;
+use crate::table::filter::Fields;
 use crate::table::list::SelectionMode;
 use crate::table::table_state::TableSettings;
 
@@ -117,12 +121,9 @@ pub(crate) fn shown_log_mut(model: &mut Model) -> &mut EventView {
     }
 }
 
-pub(super) const TIME: Column<Entry> =
-    Column::<Entry>::new("TIME", &["time"], (8, 12), |_, row| Value::Clock(row.at)).faint();
-pub(super) const LEVEL: Column<Entry> =
-    Column::<Entry>::new("LEVEL", &["level"], (5, 5), |_, row| level_word(row.level).into());
-pub(super) const TEXT: Column<Entry> =
-    Column::<Entry>::new("WHAT", &["text", "what", "event"], (48, 48), |_, row| (&*row.text).into()).searched().grows();
+pub(super) const TIME: Column<Entry> = shared_column!("TIME", EntryRow::TIME, (8, 12), listed).faint();
+pub(super) const LEVEL: Column<Entry> = shared_column!("LEVEL", EntryRow::LEVEL, (5, 5), listed);
+pub(super) const TEXT: Column<Entry> = shared_column!("WHAT", EntryRow::TEXT, (48, 48), listed).grows();
 pub(super) const REPETITIONS: Column<Entry> =
     Column::<Entry>::new("", &["times", "count"], (0, 6), |_, row| match row.times {
         0 | 1 => Value::Empty,
@@ -134,38 +135,18 @@ pub(super) const REPETITIONS: Column<Entry> =
 
 const COLUMNS: &[Column<Entry>] = &[
     TIME,
-    Column::<Entry>::new("FROM", &["from", "node"], (13, 24), |_, row| (&*row.node).into())
-        .shrinks()
-        .strong()
-        .searched(),
-    Column::<Entry>::new("KIND", &["kind"], (7, 7), |_, row| kind_word(row).into())
-        .mark(|_, row| Some(row.mark))
-        .rank(1),
+    shared_column!("FROM", EntryRow::FROM, (13, 24), listed).shrinks().strong(),
+    shared_column!("KIND", EntryRow::KIND, (7, 7), listed).mark(|_, row| Some(row.mark)).rank(1),
     LEVEL.optional().rank(2),
     TEXT,
     REPETITIONS,
-    Column::<Entry>::new("AUTHOR", &["author"], (6, 28), |_, row| of_change(row, change_entry::authors)).optional(),
-    Column::<Entry>::new("ACTION", &["action"], (7, 12), |_, row| {
-        of_change(row, |change| Some(change_entry::action_word(change).to_owned()))
-    })
-    .optional(),
-    Column::<Entry>::new("NAME", &["name", "object", "id"], (8, 36), |_, row| {
-        of_change(row, |change| Some(change_entry::label(&change.object)))
-    })
-    .optional(),
+    shared_column!("AUTHOR", EntryRow::AUTHOR, (6, 28), listed).optional(),
+    shared_column!("ACTION", EntryRow::ACTION, (7, 12), listed).optional(),
+    shared_column!("NAME", EntryRow::NAME, (8, 36), listed).optional(),
 ];
 
-fn of_change(entry: &Entry, value: fn(&Change) -> Option<String>) -> Value<'_> {
-    entry.change.as_deref().and_then(value).map_or(Value::Empty, Value::from)
-}
-
-/// Log lines with errors and warnings show their level instead of `log`.
-pub fn kind_word(entry: &Entry) -> &'static str {
-    match (entry.kind, entry.level) {
-        (Kind::Log, Level::Error) => "ERROR",
-        (Kind::Log, Level::Warn) => "WARN",
-        (kind, _) => kind.word(),
-    }
+fn listed<'a>(_: &Model, entry: &'a Entry) -> EntryRow<'a> {
+    EntryRow(entry)
 }
 
 impl List for LogRows {
@@ -221,6 +202,8 @@ impl List for LogRows {
 
     fn refresh(&self, model: &mut Model, page: usize, _: SelectionMode) {
         if self.view_mut(model).is_outdated() {
+            let fields = self.fields(model);
+            self.view_mut(model).settings.filter.set_fields(fields);
             let time = self.sought_time(model);
             self.view_mut(model).settings.filter.keeps_rows |= time.is_some();
             (self.log_mut)(model).apply_filters();
@@ -256,6 +239,15 @@ impl List for LogRows {
 
     /// Copies nothing, because each moment of the history shows the end of its own log.
     fn copy_view(&self, _: &mut Model, _: &Model) {}
+
+    fn field_of(&self, column: usize) -> usize {
+        let names = self.columns[column].heading.field.names;
+        EntryRow::FIELDS.iter().position(|it| it.field.names == names).unwrap_or(usize::MAX)
+    }
+
+    fn fields(&self, _: &Model) -> Fields {
+        Fields { all: EntryRow::fields(), titles: Vec::new() }
+    }
 
     fn is_chronological(&self) -> bool {
         true

@@ -7,8 +7,8 @@ use shared_events::Level;
 use shared_i18n::t;
 use shared_text::format;
 
-use super::kind::{EVENTS, kind_word};
-use crate::cluster::event_log::{ENTRIES_MAX, Entry, EventView, Kind, Kinds, level_word};
+use super::kind::EVENTS;
+use crate::cluster::event_log::{ENTRIES_MAX, Entry, EventView, Kind, Kinds, kind_word, level_word};
 use crate::messages::connection::AgentKind;
 use crate::model::pane_layout::Layout;
 use crate::model::scene::Scene;

@@ -1,8 +1,8 @@
 //! The details of an instance. Its failing checks come first.
 
-use shared_cluster::health::Health;
 use shared_cluster::inquiry::Question;
 use shared_i18n::t;
+use shared_lists::health::Health;
 use shared_text::format;
 
 use super::kind::{INSTANCES, mark};

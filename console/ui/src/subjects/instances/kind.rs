@@ -1,7 +1,6 @@
 //! The definition of the instances of a service.
 
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use console_plan::document::ObjectType;
@@ -10,10 +9,15 @@ use shared_cluster::mark::Mark;
 use shared_cluster::wording;
 use shared_events::{MemberStatus, Pool};
 use shared_i18n::t;
+use shared_lists::field::Row;
+use shared_lists::rows::check::CheckRow;
+use shared_lists::rows::instance::{Checks, InstanceRow};
+use shared_lists::value::Value;
 
 use super::detail;
 use crate::messages::check_history::CELLS;
 use crate::messages::connection::{AgentKind, Listing};
+use crate::messages::instance::InstanceCheck;
 use crate::messages::instance::{Instance, InstanceKey};
 use crate::messages::json_request::JsonRequest;
 use crate::messages::lookup::Lookup;
@@ -21,11 +25,13 @@ use crate::messages::node_agent::{NodeAgent, Purpose};
 use crate::messages::object::ObjectRef;
 use crate::messages::{KindId, Screen, Source};
 use crate::model::kind::ObjectKind;
-use crate::model::kind::column::{Column, Value};
+use crate::model::kind::column::Column;
+use crate::model::kind::column::shared_column;
 use crate::model::kind::key_set::KeySet;
-use crate::model::kind::lists::{self, Rows};
+use crate::model::kind::lists::Rows;
 use crate::model::kind::object::{Location, Scope};
 use crate::model::kind::pane::PaneSpec;
+use crate::model::kind::row_filter::{self, Definition};
 use crate::model::kind::writable::Writable;
 use crate::model::pane_layout::Layout;
 use crate::model::{Model, Recording};
@@ -118,58 +124,39 @@ impl Rows for InstanceRows {
     type Key = InstanceKey;
 
     const COLUMNS: &'static [Column<Instance>] = &[
-        Column::<Instance>::new("NODE", &["node"], (6, 32), |_, row| row.node.as_str().into()).strong().searched(),
+        shared_column!("NODE", InstanceRow::NODE, (6, 32), listed).strong(),
         // The ID column matters only if it tells instances apart: an ID that equals the service name adds nothing, but
         // several instances on one node differ only by it.
-        Column::<Instance>::new("ID", &["id"], (4, 40), |_, row| row.id.as_str().into())
+        shared_column!("ID", InstanceRow::ID, (4, 40), listed)
             .title(|model| model.cluster.instances.has_ids.then_some("ID".into()))
-            .ranked(|model| if model.cluster.instances.shares_nodes { 1 } else { 4 })
-            .searched(),
-        Column::<Instance>::new("ADDRESS", &["address"], (8, 26), |_, row| {
-            if row.has_registration() { Value::Address(&row.address, row.port) } else { Value::Unknown }
-        })
-        .searched()
-        .rank(2),
-        Column::<Instance>::new("STATUS", &["status"], (8, 8), |_, row| row.status().into())
-            .mark(|_, row| Some(mark(row)))
-            .order(|_, row| row.health() as u64)
-            .searched(),
-        Column::<Instance>::new("CHECK", &["check"], (6, 14), |_, row| match row.deciding_check() {
-            Some(check) => check.name.as_str().into(),
-            None => "none".into(),
-        })
-        .more(|row, test| {
-            row.checks.iter().any(|check| test(&check.id)) || row.checks.iter().skip(1).any(|check| test(&check.name))
-        })
-        .searched()
-        .grows()
-        .rank(6),
+            .ranked(|model| if model.cluster.instances.shares_nodes { 1 } else { 4 }),
+        shared_column!("ADDRESS", InstanceRow::ADDRESS, (8, 26), listed).rank(2),
+        shared_column!("STATUS", InstanceRow::STATUS, (8, 8), listed).mark(|_, row| Some(mark(row))),
+        shared_column!("CHECK", InstanceRow::CHECK, (6, 14), listed).grows().rank(6),
         Column::<Instance>::new("CHANGED", &["changed"], (7, 7), |model, row| {
             let checks = &model.cluster.checks;
-            Value::since(model, row.since(checks), row.known_since(checks)).unwrap_or(Value::Unknown)
+            Value::since(model.cluster.now, row.since(checks), row.known_since(checks)).unwrap_or(Value::Unknown)
         })
-        .right()
+        .age()
         .rank(3),
         Column::<Instance>::new("LAST 10m", &["history"], (CELLS as u16, CELLS as u16), |model, row| {
             Value::History(row.history(&model.cluster.checks, model.cluster.now).to_vec())
         })
+        .unsearched()
         .rank(5),
-        Column::<Instance>::new("TAGS", &["tags", "tag"], (6, 24), |_, row| Value::Texts(&row.tags))
-            .searched()
-            .optional()
-            .rank(6),
-        Column::<Instance>::new("META", &["meta"], (6, 32), |_, row| {
-            metadata(&row.meta).collect::<Vec<_>>().join(" ").into()
-        })
-        .more(|row, test| metadata(&row.meta).any(|pair| test(&pair)))
-        .optional()
-        .rank(6),
+        shared_column!("TAGS", InstanceRow::TAGS, (6, 24), listed).optional().rank(6),
+        shared_column!("META", InstanceRow::META, (6, 32), listed).joined().optional().rank(6),
     ];
+    const DEFINITION: Option<Definition<Instance>> = Some(Definition {
+        fields: InstanceRow::fields,
+        value: |model, row, at| listed(model, row).value(at),
+        lacks: &[],
+    });
     const SORT: Option<usize> = Some(3);
 
     fn prepare(model: &mut Model) {
         if model.cluster.instances.texts.len() != model.cluster.instances.count() {
-            model.cluster.instances.texts = Arc::new(lists::search_texts::<Self>(model));
+            model.cluster.instances.texts = Arc::new(row_filter::search_texts::<Self>(model));
         }
     }
 
@@ -223,9 +210,28 @@ pub(crate) fn instance_json(service: &str, node: &str, id: &str) -> JsonRequest 
     JsonRequest::new(format!("/v1/catalog/service/{service}")).with("Node", node).with("ServiceID", id)
 }
 
-/// The pairs that have a value, as `rack=a1`.
-pub(crate) fn metadata(pairs: &BTreeMap<String, String>) -> impl Iterator<Item = String> {
-    pairs.iter().filter(|(_, value)| !value.is_empty()).map(|(key, value)| format!("{key}={value}"))
+fn listed<'a>(model: &'a Model, instance: &'a Instance) -> InstanceRow<'a> {
+    InstanceRow {
+        service: &model.cluster.instances.service,
+        node: &instance.node,
+        id: &instance.id,
+        address: instance.has_registration().then_some(&instance.address),
+        port: instance.port,
+        tags: &instance.tags,
+        meta: Some(&instance.meta),
+        node_meta: Some(&instance.node_meta),
+        checks: instance,
+    }
+}
+
+impl Checks for Instance {
+    fn each<'a>(&'a self, see: &mut dyn FnMut(CheckRow<'a>)) {
+        for InstanceCheck { id, name, is_node_check, status, output, .. } in &self.checks {
+            // An instance does not know the name of its service, which only tells its own checks from the node's.
+            let service = if *is_node_check { "" } else { &self.id };
+            see(CheckRow { node: &self.node, id, name, service, status, output });
+        }
+    }
 }
 
 /// The agent that knows the check definitions of the selected instance. Only Quorate agents report them.

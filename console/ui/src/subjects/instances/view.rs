@@ -3,10 +3,10 @@
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
-use shared_cluster::health::is_maintenance;
 use shared_cluster::mark::Mark;
-use shared_cluster::wording::check_output;
 use shared_i18n::t;
+use shared_lists::check_output;
+use shared_lists::health::is_maintenance;
 use shared_text::format;
 
 use super::detail;

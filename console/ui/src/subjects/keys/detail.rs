@@ -2,6 +2,7 @@
 
 use shared_cluster::inquiry::Question;
 use shared_i18n::t;
+use shared_lists::shown;
 
 use crate::messages::field::Field;
 use crate::model::Model;
@@ -22,5 +23,5 @@ pub(super) fn of_selected(model: &Model) -> Option<Detail> {
             ["write", "read"].map(|access| question_field(Question::WhoMay, &format!("key:{access} {}", value.key))),
         );
     }
-    Some(Detail::new(format!("/{}", value.key), fields))
+    Some(Detail::new(format!("/{}", shown::name(&value.key)), fields))
 }

@@ -2,6 +2,7 @@
 
 use shared_cluster::change_request::quoted;
 use shared_i18n::t;
+use shared_lists::rows::key::KeyRow;
 use shared_values::secret::Hidden;
 
 use super::{detail, layout, secret, view};
@@ -12,6 +13,7 @@ use crate::messages::{KindId, Screen, Source};
 use crate::model::Model;
 use crate::model::export::Sheet;
 use crate::model::kind::column::Column;
+use crate::model::kind::column::shared_column;
 use crate::model::kind::key_set::KeySet;
 use crate::model::kind::lists::Rows;
 use crate::model::kind::object::Scope;
@@ -108,16 +110,15 @@ pub static VALUE: ObjectKind = ObjectKind {
 
 struct KeyRows;
 
+impl KeyRows {
+    const NAME: Column<String> = shared_column!("NAME", KeyRow::NAME, (10, 10), listed);
+}
+
 impl Rows for KeyRows {
     type Row = String;
     type Key = String;
 
-    const COLUMNS: &'static [Column<String>] =
-        &[Column::<String>::new("NAME", &["name", "key"], (10, 10), |model, row| {
-            model.cluster.private.keys.short_name(row).into()
-        })
-        .searched()
-        .grows()];
+    const COLUMNS: &'static [Column<String>] = &[Self::NAME.grows()];
     const SORT: Option<usize> = None;
 
     fn table(model: &Model) -> &TableState<String> {
@@ -143,6 +144,11 @@ impl Rows for KeyRows {
     fn is(row: &String, key: &String) -> bool {
         row == key
     }
+}
+
+/// Only the names of the keys are known.
+fn listed<'a>(model: &'a Model, key: &'a str) -> KeyRow<'a> {
+    KeyRow { folder: &model.cluster.private.keys.folder, key, entry: None }
 }
 
 /// The link to a key or folder, which is listed in the folder above it.

@@ -3,6 +3,7 @@
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use shared_i18n::t;
+use shared_lists::shown;
 use shared_text::format;
 
 use super::kind::{KEYS, VALUE};
@@ -59,8 +60,10 @@ fn list(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
             format!("   {}", t!("{shown} of {count}", shown, count))
         }
     };
-    let mut title =
-        vec![piece(format!("/{}", keys.folder), theme.part(Part::Strong)), piece(count, theme.part(Part::Text))];
+    let mut title = vec![
+        piece(format!("/{}", shown::name(&keys.folder)), theme.part(Part::Strong)),
+        piece(count, theme.part(Part::Text)),
+    ];
     title.extend(list::order(scene, &KEYS));
     let hint = match (focused, keys.total > NAMES_MAX) {
         (_, true) => t!("only the first names are listed"),

@@ -1,11 +1,12 @@
 //! The details of a member, with its services and metadata from the catalog.
 
-use shared_cluster::health::Health;
-use shared_cluster::member::status_word;
 use shared_cluster::wording;
 use shared_events::{MemberStatus, Pool};
 use shared_go::addr::host_port;
 use shared_i18n::{t, translate};
+use shared_lists::health::Health;
+use shared_lists::rows::node::status_word;
+use shared_lists::value::Value;
 use shared_text::format;
 
 use super::kind::{describe_suspicion, rtt, status_mark};
@@ -16,7 +17,7 @@ use crate::messages::field::Field;
 use crate::messages::lookup::Lookup;
 use crate::messages::{KindId, Source};
 use crate::model::Model;
-use crate::model::kind::column::Value;
+use crate::model::kind::column::cell_text;
 use crate::model::kind::detail::{Detail, DetailRequest, duration_text};
 use crate::subjects::checks::kind::CHECKS;
 use crate::subjects::events::node_log::log_ref;
@@ -42,7 +43,7 @@ pub(crate) fn member_detail(model: &Model, member: &Member) -> Detail {
     add_agent_fields(&mut detail, model, member);
     if state.pool == Pool::Lan {
         let words = match rtt(model, member) {
-            known if known != Value::Unknown => known.text(model).into_owned(),
+            known if known != Value::Unknown => cell_text(model, &known).into_owned(),
             _ if model.cluster.poll_errors.contains_key(&Source::Coordinates) => {
                 t!("? (this agent does not report coordinates)").into()
             }

@@ -4,12 +4,15 @@ use std::cmp::Ordering;
 use std::convert::identity;
 
 use shared_cluster::mark::Mark;
-use shared_cluster::member::{is_up, status_word};
+use shared_cluster::member::is_up;
 use shared_cluster::registration::is_expected;
 use shared_cluster::server::ServerRow;
 use shared_cluster::wording;
 use shared_events::{MemberStatus, Pool};
 use shared_i18n::{fill, t};
+use shared_lists::field::Row;
+use shared_lists::rows::node::{NodeRow, Presence, Program, Registration, status_word};
+use shared_lists::value::Value;
 
 use super::detail::{CATALOG_NODE, member_detail, node_lookup};
 use super::view;
@@ -20,11 +23,13 @@ use crate::messages::object::ObjectRef;
 use crate::messages::{KindId, Screen, Source};
 use crate::model::Model;
 use crate::model::kind::ObjectKind;
-use crate::model::kind::column::{Column, Value};
+use crate::model::kind::column::Column;
+use crate::model::kind::column::shared_column;
 use crate::model::kind::key_set::KeySet;
 use crate::model::kind::lists::Rows;
 use crate::model::kind::object::{Location, Scope};
 use crate::model::kind::pane::PaneSpec;
+use crate::model::kind::row_filter::Definition;
 use crate::model::kind::verb::ListVerb;
 use crate::subjects::catalog::nodes::CATALOG_NODES;
 use crate::table::table_state::TableState;
@@ -61,7 +66,11 @@ pub static MEMBERS: ObjectKind = ObjectKind {
         exit_code: |model, _| {
             let members = &model.cluster.members;
             let mut printed = (0..members.shown()).filter_map(|at| members.shown_at(at));
-            if printed.any(|row| matches!(row.state.status, MemberStatus::Failed | MemberStatus::Suspect)) { 2 } else { 0 }
+            if printed.any(|row| matches!(row.state.status, MemberStatus::Failed | MemberStatus::Suspect)) {
+                2
+            } else {
+                0
+            }
         },
         missing_permission: |model| model.cluster.sees_no_members().then_some("node:read"),
         // The members matter most during an outage, in which the catalog may not answer.
@@ -91,82 +100,65 @@ impl Rows for MemberRows {
     type Key = String;
 
     const COLUMNS: &'static [Column<Member>] = &[
-        Column::<Member>::new("NODE", &["node", "name"], (8, 40), |_, row| row.state.name.as_str().into())
-            .strong()
-            .searched(),
-        Column::<Member>::new("ADDRESS", &["address"], (8, 45), |_, row| {
-            Value::Address(&row.state.address, u64::from(row.state.port))
-        })
-        .sheds_ports()
-        .searched()
-        .rank(2),
-        // The STATUS column sorts the most urgent status first.
-        Column::<Member>::new("STATUS", &["status"], (7, 7), |_, row| status_word(row.state.status).into())
-            .mark(|model, row| Some(status_mark(model, row)))
-            .order(|model, row| urgency(model, row) * 2 + u64::from(!row.is_server()))
-            .searched(),
-        Column::<Member>::new("MAINTENANCE", &["maintenance"], (16, 32), |model, row| {
-            maintenance(model, row).unwrap_or_default().into()
-        })
-        .title(|model| (!model.cluster.checks.maintenance.is_empty()).then_some("MAINTENANCE".into()))
-        .mark(|_, _| Some(Mark::Suspect))
-        .shrinks()
-        .searched(),
-        Column::<Member>::new("TYPE", &["type"], (6, 6), |_, row| row.kind().into())
-            .order(|_, row| u64::from(!row.is_server()))
-            .searched()
+        shared_column!("NODE", NodeRow::NAME, (8, 40), listed).strong(),
+        shared_column!("ADDRESS", NodeRow::ADDRESS, (8, 45), listed).sheds_ports().rank(2),
+        shared_column!("STATUS", NodeRow::STATUS, (7, 7), listed).mark(|model, row| Some(status_mark(model, row))),
+        shared_column!("MAINTENANCE", NodeRow::MAINTENANCE, (16, 32), listed)
+            .title(|model| (!model.cluster.checks.maintenance.is_empty()).then_some("MAINTENANCE".into()))
+            .mark(|_, _| Some(Mark::Suspect))
+            .shrinks(),
+        shared_column!("TYPE", NodeRow::TYPE, (6, 6), listed).rank(1),
+        shared_column!("ROLE", NodeRow::ROLE, (9, 9), listed)
+            .title(|model| (model.cluster.members.pool == Pool::Lan).then_some("ROLE".into()))
             .rank(1),
-        Column::<Member>::new("ROLE", &["role"], (9, 9), |model, row| match server(model, row) {
-            Some(server) if row.is_server() => wording::role_word(server).into(),
-            _ => Value::Inapplicable,
-        })
-        .title(|model| (model.cluster.members.pool == Pool::Lan).then_some("ROLE".into()))
-        .rank(1),
         // The DC column appears only for the WAN pool, since the LAN pool has a single datacenter.
         Column::<Member>::new("DC", &["dc"], (2, 12), |_, row| Value::known(row.tag("dc"), Value::from))
             .title(|model| (model.cluster.members.pool == Pool::Wan).then_some("DC".into()))
             .rank(3),
         // The CATALOG column appears only while clients are late with their registration, as after a change of servers.
         // A filter can always use it.
-        Column::<Member>::new("CATALOG", &["registered"], (7, 7), |model, row| {
-            if !is_expected(&row.state) || row.state.pool != Pool::Lan {
-                return Value::Inapplicable;
-            }
-            Value::known(model.cluster.members.is_registered(row), |is| if is { "yes" } else { "no" }.into())
-        })
-        .title(|model| {
-            (model.cluster.members.pool == Pool::Lan && model.cluster.members.late.count > 0)
-                .then_some("CATALOG".into())
-        })
-        .rank(1),
+        shared_column!("CATALOG", NodeRow::REGISTERED, (7, 7), listed)
+            .title(|model| {
+                (model.cluster.members.pool == Pool::Lan && model.cluster.members.late.count > 0)
+                    .then_some("CATALOG".into())
+            })
+            .rank(1),
         // In a cluster with several programs or versions, the AGENT column gets a lower rank, so that narrow terminals
         // drop it later.
-        Column::<Member>::new("AGENT", &["agent"], (6, 16), |_, row| Value::known(row.program(), Value::from))
-            .more(|row, test| row.program().is_some_and(|program| program.split(' ').any(test)))
-            .searched()
+        shared_column!("AGENT", NodeRow::PROGRAM, (6, 16), listed)
             .rank(5)
             .ranked(|model| if model.cluster.members.is_mixed { 2 } else { 5 }),
         // BUILD is the version of Consul's API. For HashiCorp's agents, the AGENT column has it too.
-        Column::<Member>::new("BUILD", &["build"], (7, 7), |_, row| row.build().into()).searched().optional().rank(1),
+        Column::<Member>::new("BUILD", &["build"], (7, 7), |_, row| row.build().into()).optional().rank(1),
         Column::<Member>::new("PROTO", &["protocol"], (5, 5), |_, row| Value::Count(u64::from(row.state.protocol)))
-            .right()
+            .number()
+            .unsearched()
             .optional()
             .rank(1),
         Column::<Member>::new("RTT", &["rtt"], (6, 6), rtt)
             .title(|model| (model.cluster.members.pool == Pool::Lan).then_some("RTT".into()))
             .duration()
-            .right()
             .rank(4),
         Column::<Member>::new("SINCE", &["since"], (5, 7), |model, row| {
-            Value::since(model, row.since, row.known_since).unwrap_or(Value::Unknown)
+            Value::since(model.cluster.now, row.since, row.known_since).unwrap_or(Value::Unknown)
         })
-        .right()
+        .age()
         .rank(3),
-        Column::<Member>::new("GOSSIP SAYS", &["gossip"], (12, 12), |model, row| gossip_note(model, row).into())
+        Column::<Member>::new("GOSSIP SAYS", &["gossip"], (12, 12), |model, row| Value::prose(gossip_note(model, row)))
             .grows()
             .rank(3),
-        Column::<Member>::new("ID", &["id"], (8, 36), |_, row| Value::known(row.id(), Value::from)).optional().rank(1),
+        shared_column!("ID", NodeRow::ID, (8, 36), listed).optional().rank(1),
     ];
+    const DEFINITION: Option<Definition<Member>> = Some(Definition {
+        fields: NodeRow::fields,
+        value: |model, row, at| listed(model, row).value(at),
+        lacks: &[
+            NodeRow::META.field,
+            NodeRow::SERVICE_COUNT.field,
+            NodeRow::SERVICE_NAMES.field,
+            NodeRow::CHECKS.field,
+        ],
+    });
     const SORT: Option<usize> = Some(2);
 
     fn table(model: &Model) -> &TableState<String> {
@@ -231,14 +223,24 @@ pub(super) fn status_mark(model: &Model, member: &Member) -> Mark {
     }
 }
 
-fn urgency(model: &Model, member: &Member) -> u64 {
-    match member.state.status {
-        MemberStatus::Failed => 0,
-        MemberStatus::Suspect => 1,
-        MemberStatus::Leaving => 2,
-        MemberStatus::Alive if maintenance(model, member).is_some() => 2,
-        MemberStatus::Alive => 3,
-        MemberStatus::Left => 4,
+pub(crate) fn listed<'a>(model: &'a Model, member: &'a Member) -> NodeRow<'a> {
+    let state = &member.state;
+    let registration = match model.cluster.members.is_registered(member) {
+        _ if !is_expected(state) || state.pool != Pool::Lan => Registration::NotExpected,
+        Some(true) => Registration::Done,
+        Some(false) => Registration::Missing,
+        None => Registration::Unknown,
+    };
+    NodeRow {
+        name: &state.name,
+        address: &state.address,
+        port: state.port,
+        id: member.id(),
+        presence: Presence::Member { status: state.status, kind: member.kind(), program: Program::Tags(&state.tags) },
+        role: member.is_server().then(|| server(model, member)).flatten().map(wording::role_word),
+        maintenance: maintenance(model, member),
+        registration,
+        ..NodeRow::default()
     }
 }
 

@@ -2,9 +2,9 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use shared_cluster::member::status_word;
 use shared_events::{MemberStatus, Pool};
 use shared_i18n::t;
+use shared_lists::rows::node::status_word;
 
 use super::kind::MEMBERS;
 use crate::model::scene::Scene;

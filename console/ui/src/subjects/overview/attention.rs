@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use shared_cluster::health::Health;
 use shared_cluster::quorum::Quorum;
 use shared_cluster::wording;
 use shared_diagnosis::attention::{Concern, concerns};
 use shared_diagnosis::{AgentFacts, CheckReport, FINDINGS_MAX, Facts, Instances, MemberReport, Survey};
 use shared_events::Pool;
 use shared_i18n::t;
+use shared_lists::health::Health;
 
 use crate::cluster::services::Service;
 use crate::messages::connection::AgentKind;

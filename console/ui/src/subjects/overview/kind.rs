@@ -1,10 +1,11 @@
 //! The panes of the Overview: the problems that need attention, and the newest events.
 
 use shared_cluster::mark::Mark;
-use shared_cluster::member::status_word;
 use shared_diagnosis::attention::Concern;
 use shared_events::Pool;
 use shared_i18n::t;
+use shared_lists::rows::node::status_word;
+use shared_lists::value::Value;
 use shared_time::WallTime;
 
 use super::{focus, view};
@@ -13,7 +14,7 @@ use crate::messages::check::Check;
 use crate::messages::connection::Listing;
 use crate::messages::field::Field;
 use crate::messages::{KindId, Screen};
-use crate::model::kind::column::{Column, Value};
+use crate::model::kind::column::Column;
 use crate::model::kind::detail::{Detail, duration_text};
 use crate::model::kind::key_set::KeySet;
 use crate::model::kind::lists::Rows;
@@ -71,14 +72,12 @@ impl Rows for AttentionRows {
 
     const COLUMNS: &'static [Column<Concern>] = &[
         Column::<Concern>::new("KIND", &["kind"], (5, 8), |_, row| row.what.as_str().into())
-            .mark(|_, row| Some(row.mark))
-            .searched(),
+            .mark(|_, row| Some(row.mark)),
         Column::<Concern>::new("SUBJECT", &["subject"], (14, 32), |_, row| row.subject.as_str().into())
             .shrinks()
-            .more(|row, test| row.parts.iter().any(|part| test(&part.subject)))
-            .strong()
-            .searched(),
-        Column::<Concern>::new("PROBLEM", &["problem"], (40, 40), |_, row| row.text.as_str().into()).searched().grows(),
+            .more(|row| Value::Names(row.parts.iter().map(|part| &*part.subject).collect()))
+            .strong(),
+        Column::<Concern>::new("PROBLEM", &["problem"], (40, 40), |_, row| Value::prose(&row.text)).grows(),
         Column::<Concern>::new("PARTS", &["parts"], (0, 5), |_, row| match row.parts.len() {
             // Show no count for a single part, which is mostly the check that the row already quotes.
             0 | 1 => Value::Empty,
@@ -87,9 +86,9 @@ impl Rows for AttentionRows {
         .order(|_, row| u64::MAX - row.parts.len() as u64)
         .right(),
         Column::<Concern>::new("SINCE", &["since"], (0, 7), |model, row| {
-            Value::since(model, row.since, known_since(model, row)).unwrap_or(Value::Empty)
+            Value::since(model.cluster.now, row.since, known_since(model, row)).unwrap_or(Value::Empty)
         })
-        .right()
+        .age()
         .faint(),
     ];
     const SORT: Option<usize> = None;

@@ -137,7 +137,7 @@ fn unhealthy_services(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let width = inner.width / across;
     for (at, service) in (0..).zip(services.unhealthy().take(room)) {
         let counts = service.counts.unwrap_or_default();
-        let mark = counts.mark();
+        let mark = Mark::from(counts);
         let share = format!(" {}", wording::instances(counts));
         let name = text_width::fit_among(
             &service.name,

@@ -8,13 +8,14 @@ use shared_cluster::raft::ServerProgress;
 use shared_cluster::server::{ServerRole, ServerRow};
 use shared_cluster::wording;
 use shared_i18n::t;
+use shared_lists::value::Value;
 
 use super::view;
 use crate::messages::field::Field;
 use crate::messages::{KindId, Screen};
 use crate::model::Model;
 use crate::model::kind::ObjectKind;
-use crate::model::kind::column::{Column, Value};
+use crate::model::kind::column::Column;
 use crate::model::kind::detail::{Detail, age_text};
 use crate::model::kind::key_set::KeySet;
 use crate::model::kind::lists::{self, Rows};
@@ -84,14 +85,13 @@ impl Rows for ServerRows {
     type Key = String;
 
     const COLUMNS: &'static [Column<ServerRow>] = &[
-        Column::<ServerRow>::new("NODE", &["node", "name"], (8, 28), |_, row| row.name().into()).strong().searched(),
+        Column::<ServerRow>::new("NODE", &["node", "name"], (8, 28), |_, row| row.name().into()).strong(),
         // Without permission to read the Raft configuration, the address replaces the ID.
         Column::<ServerRow>::new("ID", &["id"], (8, 8), |_, row| {
             if row.id == row.address { Value::Unknown } else { row.id.as_str().into() }
         })
         .title(|model| on_raft(model, "ID"))
         .cut()
-        .searched()
         .rank(6),
         Column::<ServerRow>::new("ADDRESS", &["address"], (8, 45), |_, row| match row.address.rsplit_once(':') {
             Some((host, port)) => {
@@ -101,30 +101,28 @@ impl Rows for ServerRows {
         })
         .title(|model| on_overview(model, "ADDRESS"))
         .sheds_ports()
-        .searched()
         .rank(3),
         Column::<ServerRow>::new("ROLE", &["role", "state"], (9, 9), |_, row| wording::role_word(row).into())
             .title(|model| Some(if is_raft(model) { "STATE" } else { "ROLE" }.into()))
-            .mark(|_, row| Some(wording::server_mark(row)))
-            .searched(),
+            .mark(|_, row| Some(wording::server_mark(row))),
         Column::<ServerRow>::new("VOTE", &["vote"], (4, 4), |_, row| wording::vote_word(row.vote).into()).rank(1),
         Column::<ServerRow>::new("TERM", &["term"], (4, 9), |_, row| count(row, |it| it.term))
-            .right()
+            .number()
             .ranked(|model| if is_raft(model) { 2 } else { 5 }),
         Column::<ServerRow>::new("INDEX", &["index", "last_log"], (7, 13), |_, row| count(row, |it| it.last_log))
             .title(|model| Some(if is_raft(model) { "LAST LOG" } else { "INDEX" }.into()))
-            .right(),
+            .number(),
         Column::<ServerRow>::new("COMMIT", &["commit"], (6, 13), |_, row| count(row, |it| it.commit))
             .title(|model| on_raft(model, "COMMIT"))
-            .right()
+            .number()
             .rank(5),
         Column::<ServerRow>::new("APPLIED", &["applied"], (6, 13), |_, row| count(row, |it| it.applied))
             .title(|model| on_raft(model, "APPLIED"))
-            .right()
+            .number()
             .rank(5),
         Column::<ServerRow>::new("LAG", &["lag", "behind"], (3, 9), |_, row| Value::known(row.behind, Value::Count))
             .title(|model| Some(if is_raft(model) { "BEHIND" } else { "LAG" }.into()))
-            .right(),
+            .number(),
         Column::<ServerRow>::new(" ", &[], (4, 4), |model, row| match row.behind {
             Some(behind) => Value::Bar(behind, trailing_max(model)),
             None => Value::Empty,
@@ -132,6 +130,7 @@ impl Rows for ServerRows {
         .mark(|model, row| {
             Some(if row.behind.is_some_and(|behind| behind > trailing_max(model)) { Mark::Warning } else { Mark::Good })
         })
+        .unsearched()
         .title(|model| on_raft(model, " "))
         .grows()
         .rank(7),
@@ -141,13 +140,12 @@ impl Rows for ServerRows {
             (_, contact) => Value::known(contact, Value::Millis),
         })
         .duration()
-        .right()
         .rank(1),
         Column::<ServerRow>::new("STABLE", &["stable"], (6, 6), |_, row| {
             Value::known(row.progress.stable_since, Value::Age)
         })
         .title(|model| if any(model, |it| it.stable_since.is_some()) { if_spacious(model, "STABLE") } else { None })
-        .right()
+        .age()
         .rank(4),
         Column::<ServerRow>::new("HEALTHY", &["healthy"], (10, 10), |model, row| match row.progress.healthy {
             Some(true) => "yes".into(),

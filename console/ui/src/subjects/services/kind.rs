@@ -3,19 +3,24 @@
 use std::cmp::Ordering;
 
 use shared_cluster::change_request::quoted;
-use shared_cluster::health::{Health, HealthCounts};
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
+use shared_lists::field::Row;
+use shared_lists::health::{Health, HealthCounts};
+use shared_lists::rows::service::ServiceRow;
+use shared_lists::value::Value;
 
-use super::{layout, view};
+use super::{layout, selection, view};
 use crate::cluster::services::Service;
 use crate::messages::connection::Listing;
 use crate::messages::json_request::JsonRequest;
 use crate::messages::{KindId, Screen, Source};
 use crate::model::Model;
-use crate::model::kind::column::{Column, Value};
+use crate::model::kind::column::Column;
+use crate::model::kind::column::shared_column;
 use crate::model::kind::lists::Rows;
 use crate::model::kind::pane::PaneSpec;
+use crate::model::kind::row_filter::Definition;
 use crate::model::kind::verb::ListVerb;
 use crate::model::kind::{ObjectKind, Open};
 use crate::model::pane_layout::Layout;
@@ -28,7 +33,10 @@ const PROXY_FOR: &str = "proxy_for";
 
 pub static SERVICES: ObjectKind = ObjectKind {
     sources: &[Source::Services, Source::Checks, Source::Instances],
-    watch: |model, watch| watch.all_instances = model.cluster.services.revision(),
+    watch: |model, watch| {
+        watch.all_instances = model.cluster.services.revision();
+        watch.lists.extend(selection::is_needed(model).then_some(KindId::AllInstances));
+    },
     depends_on: |_, listing| matches!(listing, Listing::Services | Listing::Kind(KindId::AllInstances)),
     list: Some(&ServiceRows),
     // The details of a service are its instances.
@@ -92,46 +100,33 @@ impl Rows for ServiceRows {
     type Key = String;
 
     const COLUMNS: &'static [Column<Service>] = &[
-        Column::<Service>::new("SERVICE", &["service", "name"], (10, 64), |_, row| row.name.as_str().into())
-            .strong()
-            .searched()
-            .grows(),
+        shared_column!("SERVICE", ServiceRow::NAME, (10, 64), listed).strong().grows(),
         // The glyph before the name shows the status too.
-        Column::<Service>::new("STATUS", &["status"], (8, 8), |_, row| {
-            Value::known(row.health, |health| health.word().into())
-        })
-        .mark(|model, row| Some(mark(model, row)))
-        .order(|_, row| urgency(row))
-        .searched()
-        .optional(),
-        Column::<Service>::new("INST", &["instances"], (4, 6), |model, row| count(model, row, HealthCounts::total))
-            .right(),
-        Column::<Service>::new("", &["passing"], (2, 6), |model, row| count(model, row, |counts| counts.passing))
+        shared_column!("STATUS", ServiceRow::STATUS, (8, 8), listed).mark(Self::mark).optional(),
+        shared_column!("INST", ServiceRow::INSTANCES, (4, 6), listed).right(),
+        shared_column!("", ServiceRow::PASSING, (2, 6), listed)
             .glyph(Mark::Good)
-            .mark(|_, row| row.counts.filter(|counts| counts.passing > 0).map(|_| Mark::Good))
+            .mark(|model, row| counts(model, row).filter(|counts| counts.passing > 0).map(|_| Mark::Good))
             .faint()
             .right(),
-        Column::<Service>::new("", &["warning"], (2, 6), |model, row| count(model, row, |counts| counts.warning))
+        shared_column!("", ServiceRow::WARNING, (2, 6), listed)
             .glyph(Mark::Warning)
-            .mark(|_, row| row.counts.filter(|counts| counts.warning > 0).map(|_| Mark::Warning))
+            .mark(|model, row| counts(model, row).filter(|counts| counts.warning > 0).map(|_| Mark::Warning))
             .faint()
             .right(),
-        Column::<Service>::new("", &["critical"], (2, 6), |model, row| count(model, row, |counts| counts.critical))
+        shared_column!("", ServiceRow::CRITICAL, (2, 6), listed)
             .glyph(Mark::Failed)
-            .mark(|_, row| row.counts.filter(|counts| counts.critical > 0).map(|_| Mark::Failed))
+            .mark(|model, row| counts(model, row).filter(|counts| counts.critical > 0).map(|_| Mark::Failed))
             .faint()
             .right(),
-        Column::<Service>::new("TAGS", &["tags", "tag"], (6, 24), |_, row| Value::Texts(&row.tags))
-            .searched()
-            .shrinks()
-            .rank(1),
+        shared_column!("TAGS", ServiceRow::TAGS, (6, 24), listed).shrinks().rank(1),
         Column::<Service>::new("PROXY", &["proxy"], (5, 5), |model, row| {
             let sidecar = model.cluster.services.sidecar_of(&row.name);
-            sidecar.map_or(Value::Empty, |sidecar| count(model, sidecar, HealthCounts::total))
+            sidecar.map_or(Value::Empty, |sidecar| ServiceRow::INSTANCES.of(&listed(model, sidecar)))
         })
         .mark(|model, row| Some(mark(model, model.cluster.services.sidecar_of(&row.name)?)))
         .title(|model| model.cluster.services.has_sidecars.then_some("PROXY".into()))
-        .right(),
+        .number(),
         Column::<Service>::new("PROXY FOR", &[PROXY_FOR], (9, 32), |model, row| {
             model.cluster.services.proxied_by(&row.name).map_or(Value::Empty, |service| service.name.as_str().into())
         })
@@ -139,6 +134,11 @@ impl Rows for ServiceRows {
         .optional()
         .rank(2),
     ];
+    const DEFINITION: Option<Definition<Service>> = Some(Definition {
+        fields: selection::fields,
+        value: |model, row, at| ServiceRow::FIELDS.get(at).map_or(Value::Empty, |field| field.of(&listed(model, row))),
+        lacks: &[],
+    });
     const SORT: Option<usize> = Some(1);
 
     fn table(model: &Model) -> &TableState<String> {
@@ -173,12 +173,22 @@ impl Rows for ServiceRows {
         let services = &mut model.cluster.services;
         services.count_instances(&model.cluster.checks);
         let settings = &services.table.settings;
-        let shows_proxies = settings.toggled.iter().any(|at| Self::COLUMNS[*at].heading.names == [PROXY_FOR]);
+        let shows_proxies = settings.toggled.iter().any(|at| Self::COLUMNS[*at].heading.field.names == [PROXY_FOR]);
         let is_on_sidecar = services.table.list.selected.as_ref().is_some_and(|it| services.proxied_by(it).is_some());
         let are_folded = services.has_sidecars && !shows_proxies && !is_on_sidecar && !settings.filter.is_active();
         if std::mem::replace(&mut services.are_sidecars_folded, are_folded) != are_folded {
             services.table.invalidate();
         }
+        let selection = selection::is_needed(model).then(|| selection::counts(model, Self::COLUMNS));
+        let services = &mut model.cluster.services;
+        if services.selection != selection {
+            services.selection = selection;
+            services.table.invalidate();
+        }
+    }
+
+    fn is_selected(model: &Model, row: &Service) -> Option<bool> {
+        Some(model.cluster.services.selection.as_ref()?.contains_key(&row.name))
     }
 
     fn is_included(model: &Model, row: &Service) -> bool {
@@ -193,20 +203,15 @@ impl Rows for ServiceRows {
 }
 
 fn mark(model: &Model, service: &Service) -> Mark {
-    model.cluster.counts_of(service).map_or(Mark::Unknown, |counts| counts.mark())
+    counts(model, service).map_or(Mark::Unknown, Mark::from)
 }
 
-fn count(model: &Model, service: &Service, of: fn(&HealthCounts) -> usize) -> Value<'static> {
-    Value::known(model.cluster.counts_of(service).as_ref().map(of), |count| {
-        Value::Count(u64::try_from(count).unwrap_or(u64::MAX))
-    })
+/// The instances by health; with a filter about nodes, only those that it selects.
+fn counts(model: &Model, service: &Service) -> Option<HealthCounts> {
+    let selected = model.cluster.services.selection.as_ref().and_then(|selection| selection.get(&service.name));
+    selected.copied().or_else(|| model.cluster.counts_of(service))
 }
 
-fn urgency(service: &Service) -> u64 {
-    match service.health {
-        _ if service.is_down() => 0,
-        Some(Health::Critical) => 1,
-        Some(Health::Warning) => 2,
-        Some(Health::Passing | Health::Other) | None => 3,
-    }
+fn listed<'a>(model: &Model, service: &'a Service) -> ServiceRow<'a> {
+    ServiceRow { name: &service.name, tags: &service.tags, counts: counts(model, service) }
 }

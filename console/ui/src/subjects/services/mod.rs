@@ -2,4 +2,5 @@
 
 pub mod kind;
 pub mod layout;
+mod selection;
 pub(crate) mod view;

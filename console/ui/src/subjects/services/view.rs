@@ -2,13 +2,14 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use shared_cluster::health::Health;
 use shared_cluster::mark::Mark;
 use shared_cluster::wording;
 use shared_i18n::t;
+use shared_lists::health::Health;
 
 use super::kind::SERVICES;
 use super::layout;
+use crate::messages::KindId;
 use crate::messages::{PollError, Source};
 use crate::model::Model;
 use crate::model::pane_layout::Layout;
@@ -135,7 +136,10 @@ fn list(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let inner = Panel { title, note: Vec::new(), hint, focused }.draw(theme, area, buf);
     if services.shown() == 0 {
         let is_filtered = services.table.settings.filter.is_active();
-        let text = if is_hidden && services.known {
+        let lacks_instances = services.selection.is_some() && !model.cluster.resources.is_known(KindId::AllInstances);
+        let text = if lacks_instances {
+            placeholder::reason(scene, Source::List(KindId::AllInstances), false, is_filtered, "")
+        } else if is_hidden && services.known {
             t!("none that your token may read").to_owned()
         } else {
             placeholder::reason(scene, Source::Services, services.known, is_filtered, t!("no services"))

@@ -2,12 +2,13 @@
 
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
+use shared_lists::value::Value;
 
 use crate::cluster::keys::backup_browser::BackupRow;
 use crate::messages::backup::Section;
 use crate::messages::{KindId, Screen};
 use crate::model::Model;
-use crate::model::kind::column::{Column, Value};
+use crate::model::kind::column::Column;
 use crate::model::kind::key_set::KeySet;
 use crate::model::kind::lists::Rows;
 use crate::model::kind::pane::PaneSpec;
@@ -57,15 +58,13 @@ impl Rows for BackupRows {
                 .filter(|short| !short.is_empty());
             short.unwrap_or(".").into()
         })
-        .searched()
         .grows(),
         Column::<BackupRow>::new("DESCRIPTION", &["description"], (11, 40), |_, row| row.description.as_str().into())
             .title(|model| {
                 (model.cluster.private.keys.browser.section == Section::Tokens).then(|| "DESCRIPTION".into())
             })
-            .searched()
             .shrinks(),
-        Column::<BackupRow>::new("IN BACKUP", &["count"], (9, 11), |_, row| Value::Count(row.count)).right().rank(1),
+        Column::<BackupRow>::new("IN BACKUP", &["count"], (9, 11), |_, row| Value::Count(row.count)).number().rank(1),
         Column::<BackupRow>::new("IN CLUSTER", &["cluster"], (10, 44), |model, row| {
             Value::known(model.cluster.private.keys.browser.live.as_ref(), |_| row.state().into())
         })

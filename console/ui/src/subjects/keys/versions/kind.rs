@@ -3,11 +3,12 @@
 use shared_api::kv_history::View;
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
+use shared_lists::value::Value;
 
 use crate::cluster::keys::versions::{VersionId, VersionRow};
 use crate::messages::{KindId, Screen};
 use crate::model::Model;
-use crate::model::kind::column::{Column, Value};
+use crate::model::kind::column::Column;
 use crate::model::kind::key_set::KeySet;
 use crate::model::kind::lists::Rows;
 use crate::model::kind::object::Scope;
@@ -70,27 +71,24 @@ impl Rows for VersionRows {
 
     const COLUMNS: &'static [Column<VersionRow>] = &[
         Column::<VersionRow>::new("INDEX", &["index"], (5, 14), |_, row| Value::Count(row.version.index))
-            .right()
+            .number()
             .rank(2),
         Column::<VersionRow>::new("TIME", &["time"], (8, 12), |_, row| Value::known(row.version.time, Value::DateTime))
+            .time()
             .rank(1),
         Column::<VersionRow>::new("OPERATION", &["operation"], (9, 11), |_, row| {
             row.version.operation.to_string().into()
         })
-        .mark(|_, row| row.version.deleted.then_some(Mark::Warning))
-        .searched(),
-        Column::<VersionRow>::new("KEYS", &["keys"], (4, 9), |_, row| Value::Count(row.version.keys as u64)).right(),
+        .mark(|_, row| row.version.deleted.then_some(Mark::Warning)),
+        Column::<VersionRow>::new("KEYS", &["keys"], (4, 9), |_, row| Value::Count(row.version.keys as u64)).number(),
         Column::<VersionRow>::new("AUTHOR", &["author"], (8, 36), |_, row| match &row.version.author {
             Some(author) if author.description.is_empty() => author.accessor_id.as_str().into(),
             Some(author) => author.description.as_str().into(),
             None => Value::Inapplicable,
         })
-        .more(|row, test| row.version.author.as_ref().is_some_and(|author| test(&author.accessor_id)))
-        .searched()
+        .more(|row| row.version.author.as_ref().map_or(Value::Empty, |author| author.accessor_id.as_str().into()))
         .shrinks(),
-        Column::<VersionRow>::new("KEY", &["key"], (16, 16), |_, row| row.version.key.as_str().into())
-            .searched()
-            .grows(),
+        Column::<VersionRow>::new("KEY", &["key"], (16, 16), |_, row| row.version.key.as_str().into()).grows(),
     ];
     const SORT: Option<usize> = None;
 

@@ -2,10 +2,10 @@
 
 use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::mark::Mark;
-use shared_cluster::member::status_word;
 use shared_cluster::operation::OperationKind;
 use shared_events::{MemberStatus, Pool};
 use shared_i18n::t;
+use shared_lists::rows::node::status_word;
 use shared_text::format;
 
 use crate::messages::connection::ConnectionState;

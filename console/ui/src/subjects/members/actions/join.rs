@@ -2,13 +2,13 @@
 
 use shared_cluster::change_request::{ChangeRequest, join_addresses, quoted};
 use shared_cluster::mark::Mark;
-use shared_cluster::member::status_word;
 use shared_cluster::operation::OperationKind;
 use shared_cluster::shell::Shell;
 use shared_cluster::wording::consequences::{Sentence, marked};
 use shared_events::{MemberStatus, Pool};
 use shared_go::addr::host_port;
 use shared_i18n::t;
+use shared_lists::rows::node::status_word;
 use shared_text::format;
 
 use crate::messages::change_request::{OpenPort, ProbedPort};

@@ -3,12 +3,12 @@
 use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::election::{Election, OutageDuration, Outcome};
 use shared_cluster::mark::Mark;
-use shared_cluster::member::status_word;
 use shared_cluster::operation::OperationKind;
 use shared_cluster::server::{ServerRole, ServerRow};
 use shared_cluster::wording::consequences::{self, marked};
 use shared_events::Pool;
 use shared_i18n::t;
+use shared_lists::rows::node::status_word;
 use shared_text::format;
 
 use crate::messages::Screen;
