@@ -91,7 +91,7 @@ pub(super) fn explain_transfers(cluster: &mut Cluster) {
 /// The entry of a leader whose term is unknown, as a poll or a log line names it.
 pub(super) fn leads_now(at: WallTime, from: &str, name: &str) -> Entry {
     let new = raft_entry(at, from, Mark::Leader, t!("{name} leads now", name));
-    new.about(Subject::new(Topic::Raft("leads"), "", name), Clock::Node(from.into()))
+    new.about(Subject::new(Topic::Cluster("leads"), "", name), Clock::Node(from.into()))
 }
 
 /// Logs one step of an election at debug level. At the usual level the election has a single row, from which all its
@@ -132,14 +132,14 @@ pub(crate) fn new_leader(cluster: &mut Cluster, at: WallTime, from: &str, leader
 }
 
 fn won_election(leader: &str, term: u64) -> Subject {
-    Subject::new(Topic::Numbered(Kind::Raft), leader, &term.to_string())
+    Subject::new(Topic::Election, leader, &term.to_string())
 }
 
 /// A candidate can lose several pre-votes in one term, which differ in their start.
 fn election_subject(ElectionRecord { term, candidate, at, result, .. }: &ElectionRecord) -> Subject {
     match result {
         ElectionResult::Won => won_election(candidate, *term),
-        _ => Subject::new(Topic::Numbered(Kind::Raft), candidate, &format!("{term} {at}")),
+        _ => Subject::new(Topic::Election, candidate, &format!("{term} {at}")),
     }
 }
 

@@ -37,14 +37,14 @@ pub(super) fn of(cluster: &Cluster, event: &Event) -> Option<Entry> {
             new(Kind::Gossip, level).about(subject, clock).routine(is_routine(cluster, member))
         }
         Body::User(user @ (UserEvent::Fired { name, ltime, .. } | UserEvent::Asked { name, ltime, .. })) => {
-            let subject = Subject::new(Topic::Numbered(Kind::Gossip), "", &format!("{ltime} {name}"));
+            let subject = Subject::new(Topic::Cluster("user event"), "", &format!("{ltime} {name}"));
             // The agents fire events of their own, such as `consul:new-leader`.
             let is_internal = matches!(user, UserEvent::Fired { event_id: None, .. });
             new(Kind::Gossip, level).about(subject, clock).routine(is_internal)
         }
         Body::Raft(RaftEvent::MembershipChanged { peers }) => {
             let servers: Vec<_> = peers.iter().map(|peer| format!("{} {}", peer.id, peer.voter)).collect();
-            new(Kind::Raft, level).about(Subject::new(Topic::Raft("configuration"), "", &servers.join(" ")), clock)
+            new(Kind::Raft, level).about(Subject::new(Topic::Cluster("configuration"), "", &servers.join(" ")), clock)
         }
         Body::Election(ElectionEvent::SteppedDown { .. }) => new(Kind::Raft, level).into(),
         Body::Election(_)

@@ -33,16 +33,16 @@ pub enum Topic {
     Own(Kind),
     /// A member has changed, as this word says.
     Member(Pool, &'static str),
-    /// A change that every server reports, such as the loss of the leader.
-    Raft(&'static str),
+    /// Another event that many nodes report, such as a user event or a new configuration of Raft.
+    Cluster(&'static str),
     /// A check has got this status.
     Health(Health),
     /// An instance was registered, changed or deregistered, which its agent reports as well as the servers.
     Instance { is_removed: bool },
     /// Any other change in the servers' list, with its action.
     Change(changes::Kind, &'static str),
-    /// An event whose object has a number that no other event has: an election, or a user event.
-    Numbered(Kind),
+    /// The result of an election. A node may date it by its start or by its end.
+    Election,
     /// A time of which events may be missing.
     Gap,
 }
@@ -53,8 +53,8 @@ impl Topic {
     pub(super) fn tolerance_us(self) -> u64 {
         match self {
             Self::Line(_) | Self::Own(_) | Self::Change(..) | Self::Gap => 0,
-            Self::Member(..) | Self::Raft(_) => 10 * SECOND_US,
-            Self::Health(_) | Self::Instance { .. } | Self::Numbered(_) => 60 * SECOND_US,
+            Self::Member(..) | Self::Cluster(_) => 10 * SECOND_US,
+            Self::Health(_) | Self::Instance { .. } | Self::Election => 60 * SECOND_US,
         }
     }
 }
@@ -212,7 +212,7 @@ impl Entry {
     /// so a pair with equal clocks is certain, and has the least distance.
     pub(super) fn distance(&self, other: &Self) -> Option<u64> {
         let tolerance_us = match (&self.clock, &other.clock) {
-            _ if matches!(self.subject.topic, Topic::Numbered(_)) => self.subject.topic.tolerance_us(),
+            _ if self.subject.topic == Topic::Election => self.subject.topic.tolerance_us(),
             (Clock::Poll, Clock::Poll) => POLLS_APART_US,
             (Clock::Servers(own), Clock::Servers(index)) if own != index => return None,
             (own, clock) if own == clock => {

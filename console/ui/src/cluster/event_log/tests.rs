@@ -1,3 +1,5 @@
+//! Tests of the event log, mostly with drawn histories that are delivered twice, late and out of order.
+
 use std::sync::Arc;
 
 use rand::rngs::SmallRng;
