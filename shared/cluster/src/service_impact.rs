@@ -10,6 +10,7 @@ use shared_api::health::{HealthCheck, ServiceEntry};
 use shared_api::session::Session;
 use shared_i18n::t;
 use shared_lists::health::{Health, SERVER_SERVICE};
+use shared_lists::shown;
 use shared_text::format;
 
 use crate::locks;
@@ -215,6 +216,7 @@ impl LostLock {
 
     fn text(&self) -> String {
         let Self { key, holder, .. } = self;
+        let key = shown::name(key);
         if self.is_deleted {
             t!("the key {key} is deleted (held by {holder})", key, holder)
         } else {

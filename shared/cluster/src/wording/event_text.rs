@@ -7,6 +7,7 @@ use shared_events::{
 use shared_i18n::t;
 use shared_lists::check_output;
 use shared_lists::health::Health;
+use shared_lists::shown;
 use shared_text::format;
 
 use crate::mark::Mark;
@@ -102,9 +103,9 @@ pub fn snapshot_restored(index: u64) -> String {
 pub fn service(event: &ServiceEvent) -> Option<(Mark, String)> {
     let state = event.state();
     let name = if state.service_id == state.service {
-        state.service.clone()
+        shown::name(&state.service)
     } else {
-        format!("{} ({})", state.service, state.service_id)
+        format!("{} ({})", shown::name(&state.service), shown::name(&state.service_id)).into()
     };
     match event {
         ServiceEvent::Present(_) => None,
@@ -173,15 +174,15 @@ fn session(event: &SessionEvent) -> (Mark, String) {
 fn lock(event: &LockEvent) -> (Mark, String) {
     match event {
         LockEvent::Acquired { key, session } => {
-            (Mark::Good, t!("lock acquired: {key} by {name}", key, name = session_name(session)))
+            (Mark::Good, t!("lock acquired: {key} by {name}", key = shown::name(key), name = session_name(session)))
         }
         LockEvent::Released { key, session, .. } => {
-            (Mark::Quiet, t!("lock released: {key} by {name}", key, name = session_name(session)))
+            (Mark::Quiet, t!("lock released: {key} by {name}", key = shown::name(key), name = session_name(session)))
         }
         LockEvent::Invalidated { key, session, delay_ms, .. } => {
             let name = session_name(session);
             let delay = format::millis(*delay_ms);
-            (Mark::Warning, t!("lock lost: {key} by {name}, free after {delay}", key, name, delay))
+            (Mark::Warning, t!("lock lost: {key} by {name}, free after {delay}", key = shown::name(key), name, delay))
         }
     }
 }

@@ -87,7 +87,7 @@ pub(super) async fn edit(request: PageRequest, key: String) -> PageResult {
     match change::send(&request, &change).await {
         Outcome::Done(_) => {
             settle(&request, &key).await;
-            let notice = Notice { mark: Mark::Good, text: request.say(|| t!("{key} was written", key)) };
+            let notice = Notice { mark: Mark::Good, text: request.say(|| t!("{key} was written", key = shown(&key))) };
             Ok(request.done(&request.links.key(&key, Some("edit")), notice))
         }
         Outcome::Conflict => conflict(&request, key, draft).await,
@@ -101,14 +101,18 @@ pub(super) async fn edit(request: PageRequest, key: String) -> PageResult {
 /// current index for the next attempt.
 async fn conflict(request: &PageRequest, key: String, draft: Draft) -> PageResult {
     let current = read(request, &key).await?.unwrap_or_else(|| Arc::new(absent(&key)));
-    let text = request
-        .say(|| t!("Nothing was written: somebody else changed {key} meanwhile. Its value is below your text.", key));
+    let text = request.say(|| {
+        t!(
+            "Nothing was written: somebody else changed {key} meanwhile. Its value is below your text.",
+            key = shown(&key)
+        )
+    });
     let draft = Draft { index: current.modify_index, flags: current.flags, ..draft };
     show(request, key, current, Some(draft), Some(Notice { mark: Mark::Failed, text })).await
 }
 
 async fn missing(request: &PageRequest, key: String) -> PageResult {
-    let words = request.say(|| t!("The key {key} does not exist.", key));
+    let words = request.say(|| t!("The key {key} does not exist.", key = shown(&key)));
     let status = history::status(request, &key).await.unwrap_or_default();
     if status.prefixes.is_empty() && status.total == 0 {
         return Err(Failure::NotFound(words));
@@ -249,11 +253,11 @@ pub(super) async fn create(request: PageRequest, folder: String) -> PageResult {
     match change::send(&request, &change).await {
         Outcome::Done(_) => {
             settle(&request, &key).await;
-            let notice = Notice { mark: Mark::Good, text: request.say(|| t!("{key} was written", key)) };
+            let notice = Notice { mark: Mark::Good, text: request.say(|| t!("{key} was written", key = shown(&key))) };
             Ok(request.done(&request.links.key(&folder, None), notice))
         }
         Outcome::Conflict => {
-            let text = request.say(|| t!("The key {key} exists already: nothing was changed.", key));
+            let text = request.say(|| t!("The key {key} exists already: nothing was changed.", key = shown(&key)));
             creation(folder, name, value, failed(text))
         }
         Outcome::Refused(text) => creation(folder, name, value, failed(text)),
@@ -292,7 +296,7 @@ pub(super) async fn delete(request: PageRequest, key: String) -> PageResult {
     let rows = ListQuery { of, filter: String::new(), order: String::new(), skip: 0, rows_max: 0 };
     let count = if is_folder { request.reader.rows(rows).await?.total } else { u32::from(index > 0) };
     if count == 0 {
-        return Err(Failure::NotFound(request.say(|| t!("The key {key} does not exist.", key))));
+        return Err(Failure::NotFound(request.say(|| t!("The key {key} does not exist.", key = shown(&key)))));
     }
     let mut notice = None;
     if let Submission::Genuine(fields) = &request.submission {
@@ -308,10 +312,13 @@ pub(super) async fn delete(request: PageRequest, key: String) -> PageResult {
             Outcome::Done(_) => {
                 settle(&request, &key).await;
                 let (parent, _) = split_key(&key);
-                let notice = Notice { mark: Mark::Good, text: request.say(|| t!("{key} was deleted", key)) };
+                let notice =
+                    Notice { mark: Mark::Good, text: request.say(|| t!("{key} was deleted", key = shown(&key))) };
                 return Ok(request.done(&request.links.key(parent, None), notice));
             }
-            Outcome::Conflict => request.say(|| t!("Nothing was deleted: somebody else changed {key} meanwhile.", key)),
+            Outcome::Conflict => {
+                request.say(|| t!("Nothing was deleted: somebody else changed {key} meanwhile.", key = shown(&key)))
+            }
             Outcome::Refused(text) => text,
         };
         notice = Some(Notice { mark: Mark::Failed, text });

@@ -9,7 +9,7 @@ use maud::Html;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::OperationKind;
 use shared_cluster::server::ServerRow;
-use shared_cluster::{member, wording};
+use shared_cluster::wording;
 use shared_events::{Body, MemberReport, MemberState, MemberStatus, Pool, consul_server};
 use shared_i18n::t;
 use shared_lists::health::maintenance_id;

@@ -8,6 +8,7 @@ use shared_cluster::mark::Mark;
 use shared_events::Level;
 use shared_i18n::t;
 use shared_lists::health::is_maintenance;
+use shared_lists::shown;
 
 use super::entry::{Clock, Entry, NewEntry, Subject, Topic};
 use super::kind::{self as events, object_word};
@@ -44,9 +45,11 @@ fn text(change: &Change) -> String {
     let object = &*change.object;
     let kind = object_word(object.kind);
     let name = match object {
-        Object { name, id, .. } if name.is_empty() || name == id => id.clone(),
-        Object { kind: Kind::Service | Kind::Check, name, id, .. } => format!("{name} ({id})"),
-        Object { name, .. } => name.clone(),
+        Object { name, id, .. } if name.is_empty() || name == id => shown::name(id),
+        Object { kind: Kind::Service | Kind::Check, name, id, .. } => {
+            format!("{} ({})", shown::name(name), shown::name(id)).into()
+        }
+        Object { name, .. } => shown::name(name),
     };
     let is_in_catalog = !object.node.is_empty();
     let drained = if object.name.is_empty() { &object.node } else { &object.name };

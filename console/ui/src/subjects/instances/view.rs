@@ -7,6 +7,7 @@ use shared_cluster::mark::Mark;
 use shared_i18n::t;
 use shared_lists::check_output;
 use shared_lists::health::is_maintenance;
+use shared_lists::shown;
 use shared_text::format;
 
 use super::detail;
@@ -44,7 +45,7 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
             }
         };
         title.push(piece(t!(" of "), theme.part(Part::Text)));
-        title.push(piece(instances.service.as_str(), theme.part(Part::Strong)));
+        title.push(piece(shown::name(&instances.service), theme.part(Part::Strong)));
         title.push(piece(count, theme.part(Part::Text)));
         title.extend(list::order(scene, &INSTANCES));
     }

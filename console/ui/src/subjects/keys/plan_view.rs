@@ -5,6 +5,7 @@ use console_plan::{Action, Step};
 use shared_cluster::mark::Mark;
 use shared_cluster::wording::names;
 use shared_i18n::t;
+use shared_lists::shown;
 use shared_text::format;
 
 use crate::cluster::keys::application::{Application, Exit};
@@ -42,7 +43,7 @@ impl Proposal {
         for (action, total) in [(Action::Change, changed), (Action::Delete, deleted), (Action::Create, created)] {
             let sign = action.sign();
             for (at, step) in self.rows(action).enumerate() {
-                lines.push(vec![view.text(format!("{sign} {}", format::clean(&step.name.text)))]);
+                lines.push(vec![view.text(format!("{sign} {}", shown::name(&step.name.text)))]);
                 if at < Self::DIFFS_MAX {
                     lines.extend(
                         difference(view, step).into_iter().map(|line| [vec![view.text("    ")], line].concat()),

@@ -11,6 +11,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use shared_cluster::operation::{LOSE_QUORUM, OperationKind};
 use shared_i18n::t;
+use shared_lists::shown;
 
 use super::offer;
 use crate::model::actions::dialog_view::{DialogView, Line};
@@ -103,6 +104,7 @@ impl<'a> DialogView<'a> {
         ];
         let used: usize = line.iter().map(|(text, _)| text_width::of(text)).sum();
         let room = self.columns.saturating_sub(used + text_width::of(&rest) + 5);
+        let target = shown::name(&target);
         let target = text_width::fit(&target, room.max(NAME_WIDTH_MIN), self.scene.ellipsis());
         line.push(self.text(format!("   {target}{rest}")));
         line

@@ -5,6 +5,7 @@ use ratatui::layout::Rect;
 use shared_api::kv_history::View;
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
+use shared_lists::shown;
 use shared_text::format;
 use shared_time::WallTime;
 
@@ -41,7 +42,7 @@ pub(crate) fn versions(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         View::Deleted => (t!("Deleted keys"), t!("enter versions  t all versions")),
         View::Versions => (t!("Versions"), t!("enter versions  t latest writes")),
     };
-    let mut title = format!("{name}   /{}", history.keys.name);
+    let mut title = format!("{name}   /{}", shown::name(&history.keys.name));
     if history.is_truncated()
         && let Some(status) = &history.status
     {
