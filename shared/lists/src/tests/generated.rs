@@ -1,3 +1,5 @@
+//! Properties that hold for every drawn row, name and filter.
+
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;

@@ -1,3 +1,5 @@
+//! The filter language and the order of rows, by examples.
+
 use std::collections::BTreeMap;
 
 use shared_time::WallTime;
