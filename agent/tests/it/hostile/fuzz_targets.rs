@@ -43,6 +43,9 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use serde_json::{Value, json};
 use shared_acl::{Access, Authorizer, DefaultPolicy, Resource, Rules};
 use shared_events::Pool;
+use shared_lists::field::{Field, Kind};
+use shared_lists::filter::Filter;
+use shared_lists::value::{Now, Value as Cell};
 use shared_time::{Moment, WallTime};
 use shared_x509::verifier::Verifier;
 use tokio::sync::mpsc;
@@ -152,6 +155,29 @@ pub(crate) fn rules(bytes: &[u8]) {
                 assert!(!prefixes.any(|prefix| token.allows_all_below(resource, prefix, Access::Read)), "{name}");
             }
         }
+    }
+}
+
+/// Fuzzes the filter of a list, which any visitor of the web UI can send. The first line is the filter, and the rest is
+/// the name in a row. Each highlight must be a part of that name.
+pub(crate) fn filter(bytes: &[u8]) {
+    let text = String::from_utf8_lossy(bytes);
+    let (typed, name) = text.split_once('\n').unwrap_or((&*text, ""));
+    let fields = [
+        Field::text(&["name"]),
+        Field::text(&["meta", "meta."]),
+        Field::number(&["count"]),
+        Field::new(Kind::Duration, &["since"]),
+        Field::new(Kind::Time, &["time"]),
+    ];
+    let meta = BTreeMap::from([("rack".to_owned(), name.to_owned())]);
+    let now = Now::default();
+    let row = [Cell::from(name), Cell::Pairs(&meta), Cell::Count(1_000), Cell::Age(now.at), Cell::Clock(now.at)];
+    let parsed = Filter::parse(typed, &fields);
+    let passes = parsed.matches(now, &|at| row[at].clone());
+    assert!(passes || parsed.is_active(), "{typed:?} has no term, but hides a row");
+    for part in parsed.highlights(0, Kind::Text, name) {
+        assert!(name.get(part).is_some(), "{typed:?} in {name:?}");
     }
 }
 

@@ -93,6 +93,11 @@ proptest! {
     }
 
     #[test]
+    fn damaged_filters_are_applied_without_a_panic(bytes in damaged(seeds("filter"))) {
+        fuzz_targets::filter(&bytes);
+    }
+
+    #[test]
     fn damaged_certificates_are_read_without_a_panic(bytes in damaged(seeds("certificate"))) {
         fuzz_targets::certificate(&bytes);
     }
