@@ -40,6 +40,7 @@ mod return_to_cluster;
 mod simulated_verb;
 mod tables;
 mod tasks;
+mod truth;
 mod tutorial;
 mod user_commands;
 mod verdicts;
