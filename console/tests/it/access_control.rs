@@ -100,6 +100,20 @@ fn hidden_rows_are_reported_until_the_header_is_gone() {
 }
 
 #[test]
+fn a_list_needs_no_permission_for_the_other_lists_of_its_screen() {
+    simulate!();
+    let agent = DevAgent::start("");
+    let rules = ["agent", "node", "session"].map(|resource| format!(r#"{resource}_prefix "" {{ policy = "read" }}"#));
+    agent.put("acl/policy", &json!({"Name": "sessions", "Rules": rules.join("\n")}).to_string());
+    let token = agent.put("acl/token", r#"{"Policies": [{"Name": "sessions"}]}"#);
+    agent.put("session/create", r#"{"Name": "worker"}"#);
+
+    let environment = [("CONSUL_HTTP_TOKEN", token["SecretID"].as_str().expect("a secret"))];
+    let (code, output) = run_without_terminal(&environment, &["get", "sessions", "--addr", &agent.address]);
+    assert!(code == Some(0) && output.contains("worker") && !output.contains("needs"), "{code:?}: {output}");
+}
+
+#[test]
 fn roles_are_listed_on_screen_and_for_scripts() {
     let agent = DevAgent::start("");
     agent.put("acl/policy", r#"{"Name": "app"}"#);

@@ -15,10 +15,7 @@ pub(crate) fn watch(model: &mut Model) -> Vec<Effect> {
     let mut watch = CatalogWatch { registrations_at, purpose, has_foreign_servers, ..CatalogWatch::default() };
 
     for kind in ObjectKind::on(model.place.screen) {
-        (kind.watch)(model, &mut watch);
-        if kind.can_be_requested(model) {
-            watch.lists.push(kind.id);
-        }
+        kind.extend_watch(model, &mut watch);
     }
     crate::update::alerts::watch(model, &mut watch);
     if watch == model.cluster.catalog_watch {

@@ -165,11 +165,21 @@ impl ObjectKind {
         self.request.is_some_and(|request| !request.needs_acls || model.cluster.may_hide_catalog())
     }
 
+    /// Adds the requests of this kind to those of its screen.
+    pub(crate) fn extend_watch(&self, model: &Model, watch: &mut CatalogWatch) {
+        (self.watch)(model, watch);
+        if self.can_be_requested(model) {
+            watch.lists.push(self.id);
+        }
+    }
+
     /// The endpoints without which the verb of this kind cannot know its rows, while the kind's screen is open.
     pub fn required_sources(&self, model: &Model) -> impl Iterator<Item = Source> {
         let optional = self.verb.map_or(&[][..], |verb| verb.optional_sources);
         let own = self.sources.iter().copied().filter(|source| !optional.contains(source));
-        own.chain(model.cluster.catalog_watch.lists.iter().copied().map(Source::List))
+        let mut watch = CatalogWatch::default();
+        self.extend_watch(model, &mut watch);
+        own.chain(watch.lists.into_iter().map(Source::List))
     }
 
     /// Whether the responses of this endpoint are the data of this kind.
