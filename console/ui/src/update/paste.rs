@@ -56,11 +56,12 @@ pub(super) fn burst(model: &mut Model, action: Action) -> Vec<Effect> {
     }
 }
 
-/// Replaces line breaks and control characters by single spaces and removes invisible characters.
+/// Replaces line breaks and control characters by single spaces and removes invisible characters. Blanks within a line
+/// stay, since they tell names apart.
 fn one_line(text: &str) -> String {
-    let blank = |c: char| if c.is_control() { ' ' } else { c };
-    let visible: String = text.chars().map(blank).filter(|c| !format::is_unsafe(*c)).collect();
-    visible.split_whitespace().collect::<Vec<_>>().join(" ")
+    let is_break = |c: char| c.is_control() || (c.is_whitespace() && c != ' ');
+    let visible: String = text.chars().filter(|c| c.is_control() || !format::is_unsafe(*c)).collect();
+    visible.split(is_break).map(str::trim).filter(|line| !line.is_empty()).collect::<Vec<_>>().join(" ")
 }
 
 #[cfg(test)]
@@ -72,6 +73,7 @@ mod tests {
             (" srv-1\r\nsrv-2\t x ", "srv-1 srv-2 x"),
             ("10.0\u{200b}.0.2\u{feff}", "10.0.0.2"),
             ("\u{a0}a\u{1b}[31mb\0", "a [31mb"),
+            ("\"two  words\"\n", "\"two  words\""),
             ("\n\n", ""),
         ] {
             assert_eq!(super::one_line(text), expected, "{text:?}");
