@@ -51,6 +51,8 @@ pub struct Heading {
     pub field: Field,
     /// Whether the field is one of [`shared_lists::rows`].
     pub is_shared: bool,
+    /// Whether a word without a field name searches an optional column that the user has not chosen.
+    pub is_searched_while_hidden: bool,
     /// Least and greatest width. Between them, the visible rows decide.
     pub width: (u16, u16),
     /// Whether the column takes the remaining width. At most one column of a list should.
@@ -108,6 +110,7 @@ impl<R> Column<R> {
             title,
             field: Field::text(names),
             is_shared: false,
+            is_searched_while_hidden: false,
             width,
             grows: false,
             right: false,
@@ -185,6 +188,12 @@ impl<R> Column<R> {
     /// Keeps words without a field name from searching the column.
     pub const fn unsearched(mut self) -> Self {
         self.heading.field.is_searched = false;
+        self
+    }
+
+    /// For an optional column that the list's verb prints, so that a word gives the same rows there and on the screen.
+    pub const fn searched_while_hidden(mut self) -> Self {
+        self.heading.is_searched_while_hidden = true;
         self
     }
 

@@ -65,7 +65,7 @@ pub(super) fn fields<R: Rows>(model: &Model) -> Fields {
     let as_shown = |(source, field): (Source, Field)| match source {
         Source::Column(at) | Source::MoreOfColumn(at) if R::COLUMNS[at].heading.optional => {
             let heading = &R::COLUMNS[at].heading;
-            let is_chosen = toggled.contains(&at);
+            let is_chosen = toggled.contains(&at) || heading.is_searched_while_hidden;
             let is_searched =
                 if heading.is_shared { field.is_searched || is_chosen } else { field.is_searched && is_chosen };
             Field { is_searched, ..field }

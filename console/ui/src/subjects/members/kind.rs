@@ -128,7 +128,10 @@ impl Rows for MemberRows {
             .rank(5)
             .ranked(|model| if model.cluster.members.is_mixed { 2 } else { 5 }),
         // BUILD is the version of Consul's API. For HashiCorp's agents, the AGENT column has it too.
-        Column::<Member>::new("BUILD", &["build"], (7, 7), |_, row| row.build().into()).optional().rank(1),
+        Column::<Member>::new("BUILD", &["build"], (7, 7), |_, row| row.build().into())
+            .searched_while_hidden()
+            .optional()
+            .rank(1),
         Column::<Member>::new("PROTO", &["protocol"], (5, 5), |_, row| Value::Count(u64::from(row.state.protocol)))
             .number()
             .unsearched()
