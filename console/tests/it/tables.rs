@@ -189,6 +189,17 @@ fn events_say_that_a_hashicorp_agent_keeps_no_past() {
 }
 
 #[test]
+fn events_exit_with_2_if_a_part_of_the_past_cannot_be_read() {
+    simulate!();
+    for fault in [|| status(500, "rpc error"), || Reply::Silence] {
+        let is_broken = |request: &Request| request.path() == "/v1/health/state/any";
+        let fake = FakeAgent::new(move |request| if is_broken(request) { fault() } else { cluster(request) });
+        let (code, text) = run_without_terminal(&[], &["events", "--addr", &fake.address]);
+        assert!(code == Some(2) && text.contains("the list is incomplete: a request for past"), "{code:?} {text}");
+    }
+}
+
+#[test]
 fn events_begin_with_the_past_of_our_agent() {
     simulate!();
     let snapshot = || {

@@ -10,20 +10,20 @@ use console_platform::clock;
 use console_recording::recorded_model;
 use console_ui::cluster::PastEvents;
 use console_ui::messages::connection::AgentKind;
-use console_ui::messages::{KindId, Screen, Source};
+use console_ui::messages::{KindId, PollError, Screen, Source};
 use console_ui::model::kind::lists::List;
 use console_ui::model::{Model, export};
 use console_ui::subjects::events::kind::{EVENT_ROWS, EVENTS};
 use console_ui::table::filter::Filter;
-use console_ui::update::{past, runtime};
+use console_ui::update::{headless, past, runtime};
 use shared_text::format;
 
 use crate::output::{remark, try_print};
-use crate::tables::{arrange, format, set_filter};
+use crate::tables::{format, set_filter};
 
 /// Prints the past events, then new ones as they arrive, each on a line. Ends when nobody reads them.
 pub(crate) fn follow_events(target: &Target, recordings: &[PathBuf], filter: Filter, is_json: bool) -> Result<()> {
-    let mut observer = observe_events(target, recordings)?;
+    let (mut observer, _) = observe_events(target, recordings)?;
     set_filter(&mut observer.model, &EVENTS, filter)?;
     if let Some(field) = &EVENT_ROWS.settings(&observer.model).filter.unknown_field {
         remark(&format!("--filter has the unknown field {field:?}, so that term is searched as text"));
@@ -35,18 +35,23 @@ pub(crate) fn follow_events(target: &Target, recordings: &[PathBuf], filter: Fil
 }
 
 /// Connects, and fills the event log from the agent, as the Events screen does, and from the recording. Prints a remark
-/// if the agent has no past events.
-pub(crate) fn observe_events(target: &Target, recordings: &[PathBuf]) -> Result<Observer> {
+/// if the agent has no past events. Also returns whether every source of the past has answered.
+pub(crate) fn observe_events(target: &Target, recordings: &[PathBuf]) -> Result<(Observer, bool)> {
     let mut observer = Observer::connect(target, Screen::Events)?;
     let is_ours = |model: &Model| model.cluster.agent().and_then(|agent| agent.kind) == Some(AgentKind::Quorate);
     let deadline = clock::after(REQUEST_TIMEOUT);
-    observer.follow_until(deadline, |observer| {
+    let is_in_time = observer.follow_until(deadline, |observer| {
         let cluster = &observer.model.cluster;
         let has_health = cluster.has_past_health || cluster.poll_errors.contains_key(&Source::Checks);
         let has_own_past = cluster.past_events != PastEvents::Awaited || !is_ours(&observer.model);
         cluster.is_refused() || (has_health && has_own_past && observer.has_seen(Source::List(KindId::Changes)))
     });
     let model = &mut observer.model;
+    let has_failed = |source| model.cluster.poll_errors.get(&source) == Some(&PollError::Failed);
+    let is_whole = is_in_time && !has_failed(Source::Checks) && !has_failed(Source::List(KindId::Changes));
+    if !is_whole {
+        remark("the list is incomplete: a request for past events has failed; see console status");
+    }
     let recorded = recorded_model(model, recordings);
     recorded.iter().for_each(|recorded| past::add_recorded_events(model, &recorded.cluster));
     // Do not remark on missing past events if the agent refuses the token, since its kind is then unknown too.
@@ -60,12 +65,12 @@ pub(crate) fn observe_events(target: &Target, recordings: &[PathBuf]) -> Result<
         };
         remark(&format!("{} {lack}: {source}", format::clean(model.cluster.agent_node())));
     }
-    Ok(observer)
+    Ok((observer, is_whole))
 }
 
 /// Writes the events that have arrived since the last call, also those of an earlier time.
 fn write_new_events(model: &mut Model, is_json: bool) -> io::Result<()> {
-    arrange(model, &EVENTS);
+    headless::arrange(model, &EVENTS);
     for at in 0..model.cluster.event_log.view.shown() {
         try_print(&format!("{}\n", export::line(model, &EVENT_ROWS, at, format(is_json))))?;
     }

@@ -10,10 +10,10 @@ use console_recording::recorded_model;
 use console_ui::messages::Source;
 use console_ui::model::Model;
 use console_ui::model::export::{self, Format};
+use console_ui::model::kind::ObjectKind;
 use console_ui::model::kind::verb::{ListVerb, PastRows};
-use console_ui::model::kind::{ObjectKind, lists};
 use console_ui::table::filter::Filter;
-use console_ui::table::list::SelectionMode;
+use console_ui::update::headless;
 use shared_lists::field::usual_names;
 use shared_lists::filter::TEXT_MAX;
 
@@ -40,7 +40,7 @@ pub(crate) fn set_filter(model: &mut Model, kind: &'static ObjectKind, mut filte
     if let Some(error) = &filter.error {
         bail!("--filter: {error}");
     }
-    list.change(model).filter = filter;
+    headless::set_filter(model, kind, filter);
     Ok(())
 }
 
@@ -63,10 +63,11 @@ pub fn report(
     filter: Filter,
     is_json: bool,
 ) -> Result<Report> {
-    let mut model = match verb.past {
-        Some(PastRows::EventLog) => observe_events(target, recordings)?.model,
-        _ => Observer::list(target, kind, &filter)?.model,
+    let (observer, is_whole) = match verb.past {
+        Some(PastRows::EventLog) => observe_events(target, recordings)?,
+        _ => (Observer::list(target, kind, &filter)?, true),
     };
+    let mut model = observer.model;
     let status_code = exit_code(model.cluster.verdict());
     let refused = kind.required_sources(&model).find(|source| model.cluster.is_forbidden(*source));
     if model.is_filtered_by_acls(kind) {
@@ -85,16 +86,12 @@ pub fn report(
     {
         model = recorded;
     }
-    for column in verb.extra_columns {
-        lists::reveal_column(&mut model, kind, column);
-    }
-    arrange(&mut model, kind);
+    headless::arrange(&mut model, kind);
     // The fields that are named after data, such as voters, are known once the rows are arranged.
     set_filter(&mut model, kind, filter)?;
-    arrange(&mut model, kind);
     check_fields(&model, kind)?;
     let mut text = export::of_kind(&model, kind, format(is_json)).unwrap_or_default();
-    let mut code = (verb.exit_code)(&model, status_code);
+    let mut code = if is_whole { (verb.exit_code)(&model, status_code) } else { 2 };
     match refused.map(Source::permission).or_else(|| (verb.missing_permission)(&model)) {
         None => {}
         Some(permission) => {
@@ -103,13 +100,6 @@ pub fn report(
         }
     }
     Ok(Report { text, code })
-}
-
-/// Brings the rows in order, as before a frame.
-pub(crate) fn arrange(model: &mut Model, kind: &'static ObjectKind) {
-    if let Some(list) = kind.list {
-        list.refresh(model, usize::from(u16::MAX), SelectionMode::Free);
-    }
 }
 
 pub(crate) fn format(is_json: bool) -> Format {

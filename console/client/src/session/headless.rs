@@ -14,7 +14,7 @@ use console_ui::messages::{CatalogPurpose, Msg, PollError, Screen, Source, Strea
 use console_ui::model::kind::ObjectKind;
 use console_ui::model::{Model, Setup};
 use console_ui::table::filter::Filter;
-use console_ui::update::{refresh_derived, update};
+use console_ui::update::{headless, refresh_derived, update};
 use shared_client::Settings;
 use shared_cluster::raft::Leader;
 use shared_cluster::server::ServerRow;
@@ -35,8 +35,6 @@ const REACH_DEADLINE: Duration = Duration::from_secs(2);
 const ATTEMPTS_MAX: u32 = 3;
 /// The interval at which deadlines are checked while no message arrives.
 const TICK: Duration = Duration::from_millis(100);
-/// The screen size that the headless model assumes, at which no value is shortened.
-const SCREEN: (u16, u16) = (200, 60);
 
 /// The agents that a command connects to.
 #[derive(Clone, Debug)]
@@ -72,9 +70,7 @@ impl Observer {
         let discover = if purpose == CatalogPurpose::Display { target.discover } else { Discover::Off };
         let target = Target { agents: target.agents.clone(), discover };
         let mut observer = Self::new(&target, kind.screen, purpose)?;
-        if let Some(list) = kind.list {
-            list.change(&mut observer.model).filter = filter.clone();
-        }
+        headless::set_filter(&mut observer.model, kind, filter.clone());
         observer.await_screen(DEADLINE)?;
         observer.wait(Instant::now() + LIST_TIMEOUT, |observer| observer.is_list_decided(kind))?;
         observer.fail_unless_whole(kind)?;
@@ -89,7 +85,7 @@ impl Observer {
     /// Connects, and waits for the data of the Overview, but no longer than `data_timeout` after the first answer.
     pub fn within(target: &Target, data_timeout: Duration) -> Result<Self> {
         let mut observer = Self::start(target, Screen::Raft, CatalogPurpose::Display, data_timeout)?;
-        observer.model.place.screen = Screen::Overview;
+        headless::show(&mut observer.model, Screen::Overview);
         observer.refresh();
         Ok(observer)
     }
@@ -104,18 +100,8 @@ impl Observer {
         let (sender, messages) = mpsc::channel(QUEUE_CAPACITY);
         let client = executor.block_on(async { Client::start(agents, purpose, &sender) })?;
         let addresses = agents.iter().map(|agent| agent.address.clone()).collect();
-        let setup = Setup {
-            addresses,
-            is_headless: true,
-            discover: *discover,
-            utc_offset_s: clock::utc_offset_s(),
-            ..Setup::default()
-        };
-        let mut model = Model::new(setup);
-        (model.width, model.height) = SCREEN;
-        model.place.screen = screen;
-        model.cluster.event_log.view.has_routine = true;
-        model.cluster.catalog_watch.purpose = purpose;
+        let setup = Setup { addresses, discover: *discover, utc_offset_s: clock::utc_offset_s(), ..Setup::default() };
+        let model = headless::open(setup, screen, purpose);
         Ok(Self { executor, client, messages, model, seen: BTreeSet::new() })
     }
 

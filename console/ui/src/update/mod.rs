@@ -12,6 +12,7 @@ mod dialog;
 mod discovery;
 mod editor;
 mod forecast;
+pub mod headless;
 mod history;
 mod key_history;
 mod key_plan;

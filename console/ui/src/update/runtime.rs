@@ -25,8 +25,7 @@ pub fn open_replay(model: &mut Model, seek: Seek, loaded: Box<LoadedSegment>) ->
     history::sought(model, seek, Ok::<_, Infallible>(loaded))
 }
 
-/// Makes the model ask for all that a recording needs. It shows the Services screen, so that the instances of as many
-/// services as fit are requested.
+/// Makes the model ask for all that a recording needs. It shows the Services screen, so that all instances are requested.
 pub fn begin_recording(model: &mut Model) {
     model.place.screen = Screen::Services;
     model.cluster.catalog_watch.purpose = CatalogPurpose::Recording;

@@ -4,8 +4,6 @@
 
 use super::project::texts;
 
-/// The files that still arrange a model themselves, to print its lists.
-const EXCEPTIONS: [&str; 2] = ["console/client/src/session/headless.rs", "console/verbs/src/tables.rs"];
 const ASSIGNMENTS: [&str; 4] = [" = ", " += ", " -= ", " |= "];
 
 fn uses_the_model(file: &str) -> bool {
@@ -34,7 +32,7 @@ fn changes(file: &str, text: &str) -> Vec<String> {
 #[test]
 fn only_update_changes_the_model() {
     let texts = texts();
-    let sources = texts.iter().filter(|(file, _)| uses_the_model(file) && !EXCEPTIONS.contains(&file.as_str()));
+    let sources = texts.iter().filter(|(file, _)| uses_the_model(file));
     let found: Vec<String> = sources.flat_map(|(file, text)| changes(file, text)).collect();
     assert!(found.is_empty(), "{}", found.join("\n"));
 }

@@ -62,7 +62,10 @@ pub static EVENTS: ObjectKind = ObjectKind {
             (model.cluster.is_refused() && model.cluster.event_log.store().is_empty()).then_some("agent:read")
         },
         past: Some(PastRows::EventLog),
-        ..ListVerb::new("events", "list the latest events")
+        ..ListVerb::new(
+            "events",
+            "list the latest events\nExit code: 0, 2 if a part of the past could not be read, 1 on an error.",
+        )
     }),
     pane: PaneSpec {
         draw: view::draw,

@@ -1,0 +1,42 @@
+//! Arranges the model of a verb, which has no terminal and gets no keys.
+
+use crate::messages::{CatalogPurpose, Screen};
+use crate::model::kind::{ObjectKind, lists};
+use crate::model::{Model, Setup};
+use crate::table::filter::Filter;
+use crate::table::list::SelectionMode;
+
+/// The size that a headless model assumes, at which no value is shortened.
+const SIZE: (u16, u16) = (200, 60);
+
+/// Makes a model that asks for the data of a screen.
+pub fn open(setup: Setup, screen: Screen, purpose: CatalogPurpose) -> Model {
+    let mut model = Model::new(Setup { is_headless: true, ..setup });
+    (model.width, model.height) = SIZE;
+    model.place.screen = screen;
+    model.cluster.event_log.view.has_routine = true;
+    model.cluster.catalog_watch.purpose = purpose;
+    model
+}
+
+pub fn show(model: &mut Model, screen: Screen) {
+    model.place.screen = screen;
+}
+
+/// Gives a list its filter, and brings its rows in order as before a frame.
+pub fn set_filter(model: &mut Model, kind: &'static ObjectKind, filter: Filter) {
+    if let Some(list) = kind.list {
+        list.change(model).filter = filter;
+    }
+    arrange(model, kind);
+}
+
+/// Shows the columns that scripts rely on, and brings the rows in order as before a frame.
+pub fn arrange(model: &mut Model, kind: &'static ObjectKind) {
+    for column in kind.verb.iter().flat_map(|verb| verb.extra_columns) {
+        lists::reveal_column(model, kind, column);
+    }
+    if let Some(list) = kind.list {
+        list.refresh(model, usize::from(u16::MAX), SelectionMode::Free);
+    }
+}
