@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use imbl::Vector;
 use shared_api::changes::{HealthChange, HealthChanges, WINDOW_US};
+use shared_lists::check_output;
 use shared_time::WallTime;
 
 use super::catalog::Catalog;
@@ -119,7 +120,8 @@ impl StatusChanges {
 }
 
 fn transition(at: i64, old: &str, check: &Check) -> HealthChange {
-    let output = check.fields.output.lines().next().unwrap_or_default();
+    // A URL that was cut could no longer be recognised.
+    let output = check_output::masked(check.fields.output.lines().next().unwrap_or_default());
     HealthChange {
         time: WallTime::from_micros(at),
         node: check.node.clone(),

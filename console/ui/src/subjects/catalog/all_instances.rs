@@ -5,10 +5,11 @@ use std::io::Read;
 use std::sync::Arc;
 
 use console_plan::document::ObjectType;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use shared_cluster::mark::Mark;
 use shared_cluster::wording;
 use shared_i18n::t;
+use shared_lists::check_output;
 use shared_lists::field::Row;
 use shared_lists::rows::check::CheckRow;
 use shared_lists::rows::instance::{Checks, InstanceRow as Listed};
@@ -205,8 +206,25 @@ struct CheckDump {
     #[serde(rename = "CheckID")]
     check_id: String,
     name: String,
+    #[serde(deserialize_with = "masked_output")]
     output: String,
     #[serde(rename = "ServiceID")]
     service_id: String,
     status: String,
+}
+
+fn masked_output<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
+    String::deserialize(deserializer).map(|output| check_output::masked(&output))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_url_in_an_output_is_masked() {
+        let check = serde_json::json!({"Output": "HTTP GET http://me:hush@a/?key=hush: 200 OK"});
+        let check: CheckDump = serde_json::from_value(check).expect("a check");
+        assert_eq!(check.output, "HTTP GET http://***@a/?key=***: 200 OK");
+    }
 }
