@@ -65,8 +65,7 @@ impl Subject {
     /// Whether the subject is a service that is missing from this agent's catalog.
     pub(crate) fn is_removed_service(&self, agent: AgentId, catalog: &BTreeMap<String, Vec<String>>) -> bool {
         let is_removed = match self {
-            // The response about all services has no name.
-            Self::Endpoint(_, Source::Instances, service) => !service.is_empty() && !catalog.contains_key(service),
+            Self::Endpoint(_, Source::Instances, service) => !catalog.contains_key(service),
             Self::Filtered(_, list) => list.is_of_removed_service(catalog),
             _ => false,
         };
@@ -209,8 +208,10 @@ impl Keyframe {
         }
         let polled =
             |subject: &Subject| matches!(subject, Subject::Endpoint(..) | Subject::Failure(..) | Subject::Filtered(..));
-        let polled = rows.iter().filter(|(subject, _)| polled(subject));
-        lines.extend(polled.map(|(_, (_, _, encoded))| encoded.to_string()));
+        let mut polled: Vec<_> = rows.iter().filter(|(subject, _)| polled(subject)).collect();
+        // The model keeps instances only of the services that it knows.
+        polled.sort_by_key(|(subject, _)| subject.source() != Some(Source::Services));
+        lines.extend(polled.into_iter().map(|(_, (_, _, encoded))| encoded.to_string()));
         lines
     }
 

@@ -60,7 +60,7 @@ async fn selected_instances(session: &AgentSession) -> ConnectionError {
 
 /// Reads the instances of all services for each revision of the catalog that the screen asks for.
 async fn all_instances(session: &AgentSession) -> ConnectionError {
-    let mut timer = PollTimer::new(session, Source::Instances, Duration::ZERO);
+    let mut timer = PollTimer::new(session, Source::AllInstances, Duration::ZERO);
     let mut interest = session.interest();
     let mut answered = None;
     loop {

@@ -60,11 +60,9 @@ impl Service {
     /// Returns whether an instance has lost its checks.
     fn set_checks(&mut self, mut checks: Vec<Arc<Check>>) -> bool {
         checks.sort_by(|a, b| a.instance().cmp(&b.instance()));
-        let is_kept = |old: &Arc<Check>| checks.binary_search_by(|new| new.instance().cmp(&old.instance())).is_ok();
-        let has_lost = !self.checks.iter().all(is_kept);
         self.checks = checks.into();
         self.is_counted = false;
-        has_lost
+        self.listed().any(|it| it.has_checks() && !self.is_checked(it))
     }
 
     fn count(&mut self, checks: &Checks) {

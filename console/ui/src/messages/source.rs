@@ -22,7 +22,9 @@ pub enum Source {
     Coordinates,
     Checks,
     Services,
+    /// The instances of the selected service.
     Instances,
+    AllInstances,
     Stats,
     Monitor,
     AutopilotConfiguration,
@@ -57,7 +59,7 @@ impl Source {
             Polled::Unregistered(_) => Self::Registrations,
             Polled::Conditions(_) => Self::Conditions,
             Polled::Instances { .. } | Polled::InstanceRows { .. } => Self::Instances,
-            Polled::AllInstances(_) | Polled::InstanceDiff(_) => Self::Instances,
+            Polled::AllInstances(_) | Polled::InstanceDiff(_) => Self::AllInstances,
             Polled::Changes(_) => Self::List(KindId::Changes),
             Polled::Stats(_) => Self::Stats,
             Polled::MonitorLine(_) => Self::Monitor,

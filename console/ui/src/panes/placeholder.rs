@@ -63,7 +63,7 @@ impl Source {
                 "operator:read"
             }
             Self::Members | Self::WanMembers | Self::Coordinates | Self::Checks | Self::Registrations => "node:read",
-            Self::Services | Self::Instances => "service:read",
+            Self::Services | Self::Instances | Self::AllInstances => "service:read",
             Self::Keys | Self::KeyValue => "key:read",
             Self::Session => "session:read",
             Self::List(kind) => ObjectKind::of(kind).request.map_or("node:read", |request| request.permission),

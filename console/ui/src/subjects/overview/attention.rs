@@ -113,14 +113,15 @@ fn denials(model: &Model, concerns: &mut Vec<Concern>) {
             Source::Checks => ("checks", t!("no data")),
             Source::Services if model.cluster.services.known => ("services", t!("showing old data")),
             Source::Services => ("services", t!("no data")),
-            Source::Instances => ("instances", t!("some services have no data")),
+            Source::AllInstances if model.cluster.catalog_watch.all_instances.is_none() => continue,
+            Source::AllInstances => ("instances", t!("some services have no data")),
             Source::Monitor => ("monitor", t!("log and votes are unavailable")),
             Source::Events => ("events", t!("no live updates")),
             Source::Identity | Source::Stats => ("agent", t!("its Raft state is unknown")),
             Source::Leader => ("leader", t!("the leader is unknown")),
             Source::Peers => ("peers", t!("no data")),
             // The panes of these lists report their own errors.
-            Source::List(_) | Source::Conditions => continue,
+            Source::List(_) | Source::Conditions | Source::Instances => continue,
             // The panes that need these endpoints show that their values are missing.
             Source::AutopilotConfiguration
             | Source::Metrics

@@ -31,7 +31,7 @@ use crate::table::table_state::TableState;
 const PROXY_FOR: &str = "proxy_for";
 
 pub static SERVICES: ObjectKind = ObjectKind {
-    sources: &[Source::Services, Source::Checks, Source::Instances],
+    sources: &[Source::Services, Source::Checks, Source::AllInstances],
     watch: |model, watch| {
         watch.all_instances = model.cluster.services.revision();
         watch.lists.extend(selection::is_needed(model).then_some(KindId::AllInstances));
@@ -52,7 +52,7 @@ pub static SERVICES: ObjectKind = ObjectKind {
         exit_code: |model, _| {
             let services = &model.cluster.services;
             let mut printed = (0..services.shown()).filter_map(|at| services.shown_at(at));
-            if printed.all(|row| row.health == Some(Health::Passing)) { 0 } else { 2 }
+            if printed.all(|row| counts(model, row).and_then(|it| it.worst()) == Some(Health::Passing)) { 0 } else { 2 }
         },
         missing_permission: |model| model.cluster.sees_no_services().then_some("service:read"),
         extra_columns: &[PROXY_FOR],

@@ -69,11 +69,11 @@ fn outdated(scene: Scene<'_>) -> Vec<Piece<'static>> {
     let theme = scene.theme;
     let drawn = [
         (Source::Services, t!("services"), model.cluster.services.known),
+        (Source::AllInstances, t!("counts"), model.cluster.services.known),
         (Source::Instances, t!("instances"), model.cluster.instances.known),
         (Source::Checks, t!("checks"), model.cluster.checks.known),
     ];
-    let refusal =
-        |source: &Source| model.cluster.poll_errors.get(source).filter(|error| **error != PollError::NotOffered);
+    let refusal = |source: &Source| model.cluster.poll_errors.get(source);
     let words: Vec<&str> =
         drawn.iter().filter(|(source, _, known)| *known && refusal(source).is_some()).map(|it| it.1).collect();
     if words.is_empty() || !model.cluster.is_live() {
