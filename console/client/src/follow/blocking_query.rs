@@ -41,6 +41,8 @@ pub(crate) struct BlockingQuery {
     watch: Watch,
     refresh: Receiver<u64>,
     is_offered: bool,
+    /// Whether the last request has succeeded.
+    pub(crate) is_answered: bool,
     /// The shortest pause between a response and the next request.
     pause_min: Duration,
     pause_max: Duration,
@@ -56,6 +58,7 @@ impl BlockingQuery {
             watch: Watch::new(WAIT),
             refresh: session.refresh_signal(),
             is_offered: true,
+            is_answered: false,
             pause_min: Duration::ZERO,
             pause_max: PAUSE_MAX,
             has_missing: false,
@@ -117,6 +120,7 @@ impl BlockingQuery {
                 // never retries.
                 return std::future::pending().await;
             }
+            self.is_answered = false;
             let outcome = tokio::select! {
                 outcome = send(session, &mut self.watch, request, self.has_missing, decode) => outcome,
                 () = sleep_or_refresh(Duration::MAX, &mut self.refresh) => {
@@ -126,6 +130,7 @@ impl BlockingQuery {
             };
             let outcome = match outcome {
                 Ok(reading) => {
+                    self.is_answered = true;
                     self.timer.set_period((reading * PAUSE_FACTOR).clamp(self.pause_min, self.pause_max));
                     Ok(())
                 }

@@ -32,7 +32,9 @@ impl HealthCursor {
         }
         let response = async { request.send().await?.large_json::<HealthChanges>().await }.await;
         self.is_missing = matches!(response, Err(Error::Decode { .. } | Error::Status { code: 400..429 | 501, .. }));
-        let list = response.ok()?;
+        let mut list = response.ok()?;
+        // An agent of 0.7.0 ignores the parameter.
+        list.changes.retain(|change| Some(change.time) >= self.from);
         self.from = list.changes.last().map(|change| change.time).or(self.from);
         Some(list)
     }

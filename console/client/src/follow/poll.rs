@@ -411,7 +411,7 @@ async fn follow_checks(session: &AgentSession, kind: AgentKind) -> Result<Infall
         } else {
             query.poll::<Vec<CheckRow>>(session, request, Polled::check_rows).await?;
         }
-        if query.has_no_index() {
+        if !query.is_answered {
             continue;
         }
         if is_first && kind == AgentKind::Quorate {
