@@ -120,8 +120,19 @@ pub fn check_subject(service: &str, check_id: &str) -> String {
     match check_id.strip_prefix("service:") {
         _ if service.is_empty() => check_id.to_owned(),
         Some(instance) if instance == service => service.to_owned(),
-        instance => format!("{service} ({})", instance.unwrap_or(check_id)),
+        instance => format!("{service} ({})", ends_of(instance.unwrap_or(check_id))),
     }
+}
+
+/// Shortens a generated ID, such as Nomad's, which would push the news out of its row.
+fn ends_of(id: &str) -> String {
+    const HEAD: usize = 20;
+    const TAIL: usize = 12;
+    let letters: Vec<char> = id.chars().collect();
+    if letters.len() <= HEAD + TAIL + 1 {
+        return id.to_owned();
+    }
+    letters[..HEAD].iter().chain(&['…']).chain(&letters[letters.len() - TAIL..]).collect()
 }
 
 fn check(event: &CheckEvent) -> Option<(Mark, String)> {
@@ -218,6 +229,8 @@ mod tests {
         let names = ["service:web", "service:web-2", "service:web-2:1", "disk"].map(|id| check_subject("web", id));
         assert_eq!(names, ["web", "web (web-2)", "web (web-2:1)", "web (disk)"]);
         assert_eq!(check_subject("", "serfHealth"), "serfHealth");
+        let of_nomad = check_subject("web", "_nomad-check-8a9f3c2e7b1d4f60a5c8e2b7d9f1a3c5e7092b4d");
+        assert_eq!(of_nomad, "web (_nomad-check-8a9f3c2…a3c5e7092b4d)");
     }
 
     #[test]
