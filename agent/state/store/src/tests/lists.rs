@@ -257,6 +257,17 @@ fn health_changes_outlast_their_check_and_keep_the_start_of_its_output() {
     assert_eq!(rows, [["web", "passing", "critical", &"é".repeat(128)], ["web", "critical", "passing", "ok"]]);
 }
 
+#[test]
+fn a_url_is_masked_before_the_output_of_a_health_change_is_cut() {
+    let mut replica = replica();
+    let output = format!("HTTP GET http://me:hush@a/?signature={}: 503 Service Unavailable", "f".repeat(300));
+    let mut registration = node("n1", "10.0.0.1");
+    registration.checks = vec![CheckFields { output, ..check("up", "web", CheckStatus::Critical) }];
+    replica.register(registration);
+    let changes = replica.store.health_changes().changes;
+    assert_eq!(changes[0].output, "HTTP GET http://***@a/?signature=***: 503 Service Unavailable");
+}
+
 /// Not a measurement: only that a large catalog is listed at all, and that no more rows than asked for leave it.
 #[test]
 fn a_page_of_a_large_catalog_is_short() {
