@@ -167,7 +167,7 @@ fn keys_that_differ_in_blanks_look_different_and_export_exactly() {
     let mut scenario = fixture::three();
     scenario.press("8");
     let names = ["name", "name ", "two  words"].map(str::to_owned);
-    scenario.polled(100_000, Polled::Keys { folder: String::new(), names: names.to_vec().into() });
+    scenario.polled(100_000, Polled::Keys { folder: String::new(), names: names.to_vec() });
     assert_shows(&mut scenario, &[r#""name ""#, r#""two \u{20}words""#]);
     let exported = export::of_kind(&scenario.model, &KEYS, Format::Json).expect("a list");
     assert_eq!(

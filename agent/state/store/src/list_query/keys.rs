@@ -10,7 +10,7 @@ use super::{count, take};
 
 pub(super) fn list(kv: &Kv, prefix: &str, query: &ListQuery) -> ListPage {
     let filter = Filter::of::<KeyRow<'_>>(&query.filter);
-    let mut rows: Vec<_> = kv.folder(prefix).into_iter().collect();
+    let mut rows: Vec<_> = kv.folder(prefix).collect();
     let total = count(rows.len());
     rows.retain(|item| filter.admits(&row(prefix, item)));
     let matched = count(rows.len());

@@ -51,7 +51,7 @@ impl<'a> Row<'a> for EntryRow<'a> {
         Self::AUTHOR,
         Self::ACTION,
         Self::NAME,
-        RowField::new(Field::number(&["times", "count"]).unsearched(), |row| Value::Count(row.0.times.into())),
+        RowField::new(Field::number(&["times", "count"]).unsearched(), |row| Value::Count(row.0.times)),
         // A warning shows its level, and is of the kind `log`.
         RowField::new(Field::text(&["kind"]), |row| row.0.kind.word().into()),
         RowField::new(Field::text(&["author"]), |row| row.of_change(|it| Value::Names(change_entry::author_names(it)))),
