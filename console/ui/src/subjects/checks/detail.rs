@@ -101,7 +101,7 @@ fn report(model: &Model, node: &str, check: &InstanceCheck, lines_max: usize) ->
     }
     if output.is_empty() && !is_maintenance(&check.id) {
         fields
-            .push(Field::new(t!("output"), t!("none in the catalog yet: agents send it within check_update_interval")));
+            .push(Field::new(t!("output"), t!("none in the catalog; an agent may delay one by check_update_interval")));
     }
     if !check.notes.is_empty() {
         fields.push(Field::new(if is_maintenance(&check.id) { t!("reason") } else { t!("notes") }, &check.notes));

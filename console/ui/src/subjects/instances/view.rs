@@ -137,7 +137,7 @@ fn labelled_output(check: &InstanceCheck) -> (&'static str, &str) {
     match first_line(&check.output) {
         Some(_) => (t!("output"), &check.output),
         None if is_maintenance(&check.id) => (t!("reason"), first_line(&check.notes).unwrap_or(t!("none"))),
-        None => (t!("output"), t!("none in the catalog yet: agents send it within check_update_interval")),
+        None => (t!("output"), t!("none in the catalog; an agent may delay one by check_update_interval")),
     }
 }
 
