@@ -1,4 +1,4 @@
-//! What all requests share: settings, errors, and the decoders of common responses.
+//! Settings, errors and decoders that all requests share.
 
 pub mod agent_self;
 pub(crate) mod backoff;

@@ -31,7 +31,7 @@ pub(super) struct Truth {
     pub(super) misdirected: Option<Instance>,
     /// When the console connected.
     pub(super) began: Time,
-    /// What has happened since then.
+    /// The changes since then.
     pub(super) happenings: Vec<Happening>,
     /// The happenings of the step that is under way.
     undated: Vec<What>,

@@ -1,4 +1,4 @@
-//! What the search for the other servers has found.
+//! The results of the search for the other servers.
 
 use std::collections::{BTreeMap, BTreeSet};
 

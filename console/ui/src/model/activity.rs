@@ -1,4 +1,4 @@
-//! What the operator is doing: the open dialog, its forecast and the last task. The history never copies it.
+//! The operator's activity: the open dialog, its forecast and the last task. The history never copies it.
 
 use super::actions::forecast::Reading;
 use super::dialog::Dialog;

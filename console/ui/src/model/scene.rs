@@ -1,4 +1,4 @@
-//! What every view draws from: the model and the theme.
+//! The input of every view: the model and the theme.
 
 use std::cell::{Cell, RefCell};
 

@@ -1,4 +1,4 @@
-//! What all panes share: the drawing of lists and popups, the selection, and the moves between objects.
+//! The common parts of all panes: the drawing of lists and popups, the selection, and the moves between objects.
 
 pub(crate) mod detail_page;
 mod difference;

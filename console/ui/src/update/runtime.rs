@@ -1,4 +1,4 @@
-//! What the main loop and the recorder tell the model directly. None of it is recorded, or replayed in the past.
+//! Direct changes of the model by the main loop and the recorder. None is recorded, or replayed in the past.
 
 use std::convert::Infallible;
 

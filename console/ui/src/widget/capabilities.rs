@@ -1,4 +1,4 @@
-//! What the terminal can draw, and the colours that the configuration file sets for marks.
+//! The capabilities of the terminal, and the colours that the configuration file sets for marks.
 
 use shared_cluster::mark::Mark;
 

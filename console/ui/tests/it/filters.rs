@@ -1,4 +1,4 @@
-//! Whatever a row of any list shows, a filter finds.
+//! A filter finds each text that a row of any list shows.
 
 use console_fixture::{self as fixture, Scenario, assert_hides, assert_shows};
 use console_ui::messages::polled::Polled;

@@ -36,7 +36,7 @@ enum Unit {
     Instant,
 }
 
-/// What the bound of such a field looks like, for an error.
+/// Describes a valid bound of such a field, for an error.
 pub(super) fn expected(kind: Kind) -> &'static str {
     match kind {
         Kind::Text | Kind::Number => "a whole number",

@@ -37,7 +37,7 @@ impl<'a> CheckRow<'a> {
         if is_maintenance(self.id) { MAINTENANCE_WORD } else { self.status }
     }
 
-    /// Of an instance's checks, the one with the lowest precedence determines its status: the worst, then that of a
+    /// The check with the lowest precedence determines the status of its instance: the worst, then that of a
     /// maintenance, then one of the service itself.
     pub fn precedence(&self) -> (Health, bool, bool) {
         (self.health(), !is_maintenance(self.id), self.service.is_empty())

@@ -41,7 +41,7 @@ pub(super) struct Observations {
 #[derive(Clone, Default)]
 pub(super) struct Table {
     pub(super) rows: Vec<Row>,
-    /// What is said around the rows.
+    /// The text around the rows.
     pub(super) remarks: String,
     /// The exit code of a verb.
     pub(super) code: Option<i32>,
