@@ -240,7 +240,7 @@ impl Drop for Contender {
 #[test]
 fn processes_below_the_child_of_lock_get_sigterm_and_the_grace_time() {
     let dir = scratch();
-    let agent = Agent::server(dir.path());
+    let agent = registered_server(dir.path());
     let script = dir.path().join("job.sh");
     let text = "trap 'sleep 2; echo flushed; exit' TERM; echo in; while :; do sleep 0.1; done";
     std::fs::write(&script, text).expect("a script");
@@ -259,7 +259,7 @@ fn processes_below_the_child_of_lock_get_sigterm_and_the_grace_time() {
 #[test]
 fn a_job_ends_with_its_descendants_when_lock_or_its_supervisor_is_killed() {
     let dir = scratch();
-    let agent = Agent::server(dir.path());
+    let agent = registered_server(dir.path());
     let ours = Path::new(env!("CARGO_BIN_EXE_agent"));
     let step = "sh -c 'echo $$ runs; exec sleep 100'";
     let jobs = [
@@ -292,7 +292,7 @@ fn a_job_ends_with_its_descendants_when_lock_or_its_supervisor_is_killed() {
 #[test]
 fn words_after_the_prefix_of_lock_belong_to_the_child() {
     let dir = scratch();
-    let agent = Agent::server(dir.path());
+    let agent = registered_server(dir.path());
     let ours = Path::new(env!("CARGO_BIN_EXE_agent"));
     for (name, words, expected) in
         [("job", &["l/one", "echo", "ran", "-h"][..], "ran -h\n"), ("help", &["-h"], "Usage: ")]
@@ -308,7 +308,7 @@ fn words_after_the_prefix_of_lock_belong_to_the_child() {
 fn the_real_command_takes_turns_at_our_agent() {
     let theirs = real_consul::program();
     let dir = scratch();
-    let agent = Agent::server(dir.path());
+    let agent = registered_server(dir.path());
     let start = |name: &str, arguments: &[&str]| Contender::start(&theirs, &agent.http(), dir.path(), name, arguments);
     let mut holder = start("holder", &["l/one", "echo in; exec sleep 100"]);
     holder.says("in\n");
@@ -359,4 +359,11 @@ fn both_programs_compete_for_one_lock() {
     real.order(&format!("/v1/session/destroy/{session}"), "");
     assert_eq!(slots[0].code(), 0);
     slots[0].says("Error running handler: signal: terminated\n");
+}
+
+/// Starts a server, and waits until the leader has registered its node. No session can be created before.
+fn registered_server(dir: &Path) -> Agent {
+    let agent = Agent::server(dir);
+    eventually("the node's own check", || agent.get("/v1/health/node/one").body, |body| body.contains("serfHealth"));
+    agent
 }
