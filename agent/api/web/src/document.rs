@@ -46,11 +46,11 @@ pub(super) fn draw(head: &Head<'_>, view: View) -> String {
             has_wan: agent.server,
         };
         let drawn = (view.draw)(&scene);
-        document(head, view.shows, &drawn.title, &drawn.content).into_string()
+        document(head, &drawn.title, &drawn.content).into_string()
     })
 }
 
-fn document(head: &Head<'_>, shows: &str, title: &str, content: &Html) -> Html {
+fn document(head: &Head<'_>, title: &str, content: &Html) -> Html {
     let links = head.links;
     let cluster = head.cluster;
     let now = cluster.now.micros() / 1_000;
@@ -65,7 +65,7 @@ fn document(head: &Head<'_>, shows: &str, title: &str, content: &Html) -> Html {
                 link rel="stylesheet" href=(links.asset("style.css"));
                 script type="module" src=(links.asset("view.js")) {}
             }
-            body data-now=(now) data-live={ "raft members " (shows) } data-stream=(stream(head))
+            body data-now=(now) data-stream=(stream(head))
                 data-worker=(links.asset("live.js")) data-answer[head.is_answer] {
                 div #gone .gone role="alert" hidden {
                     (marked(Mark::Failed, t!("The agent does not answer since"))) " " time .clock {} ". "

@@ -68,8 +68,6 @@ pub(super) struct Scene<'a> {
 /// A page that is ready to be drawn. Drawing is deferred until the data for the document's header is known.
 pub(super) struct View {
     pub(super) status: StatusCode,
-    /// The live topics that the page shows, separated by spaces. A change of one refreshes the page.
-    pub(super) shows: &'static str,
     pub(super) notice: Option<Notice>,
     pub(super) draw: Box<dyn FnOnce(&Scene<'_>) -> Drawn + Send>,
 }
@@ -126,9 +124,8 @@ impl PageRequest {
 }
 
 impl View {
-    /// A page that shows these live topics.
-    pub(super) fn new(shows: &'static str, draw: impl FnOnce(&Scene<'_>) -> Drawn + Send + 'static) -> Self {
-        Self { status: StatusCode::OK, shows, notice: None, draw: Box::new(draw) }
+    pub(super) fn new(draw: impl FnOnce(&Scene<'_>) -> Drawn + Send + 'static) -> Self {
+        Self { status: StatusCode::OK, notice: None, draw: Box::new(draw) }
     }
 
     pub(super) fn reply(self) -> PageResult {

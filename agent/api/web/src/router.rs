@@ -241,7 +241,7 @@ fn failed(failure: Failure) -> View {
         };
         Drawn { title: heading.to_owned(), content }
     };
-    View { status, ..View::new("members raft catalog kv", draw) }
+    View { status, ..View::new(draw) }
 }
 
 fn see_other(to: &str) -> Response {

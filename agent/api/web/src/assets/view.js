@@ -121,7 +121,6 @@ function replace(fresh) {
     focused.focus({ preventScroll: true });
   }
   document.title = fresh.title;
-  document.body.dataset["live"] = fresh.body.dataset["live"] ?? "";
 }
 
 // The live stream
@@ -163,10 +162,7 @@ stream.onmessage = (/** @type {MessageEvent} */ { data }) => {
     hideGone();
     refresh();
   } else if (data.changed) {
-    const concerns = (document.body.dataset["live"] ?? "").split(" ");
-    if (data.changed.some((/** @type {string} */ name) => concerns.includes(name))) {
-      refresh();
-    }
+    refresh();
   }
 };
 

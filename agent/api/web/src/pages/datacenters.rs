@@ -51,7 +51,7 @@ pub(super) async fn page(request: PageRequest) -> PageResult {
         };
         Drawn { title: t!("Datacenters").to_owned(), content }
     };
-    View::new("", draw).reply()
+    View::new(draw).reply()
 }
 
 async fn ask(backend: Backend, service: &str, blocked: &Blocked) -> Datacenter {

@@ -17,7 +17,7 @@ use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
 
 pub(crate) async fn page(request: PageRequest) -> PageResult {
     request.reader.require_servers()?;
-    View::new("raft", |scene| Drawn { title: t!("Elections").to_owned(), content: draw(scene) }).reply()
+    View::new(|scene| Drawn { title: t!("Elections").to_owned(), content: draw(scene) }).reply()
 }
 
 fn draw(scene: &Scene<'_>) -> Html {

@@ -44,11 +44,8 @@ pub(crate) async fn page(request: PageRequest) -> PageResult {
     let filter = Filter::of::<&Line>(&address.filter);
     // One more than the page shows, to know whether there is a next one.
     let rows = lines(&request, kind, |line| filter.admits(&line), address.skip() as usize, ROWS as usize + 1);
-    View::new("events", move |scene| Drawn {
-        title: t!("Events").to_owned(),
-        content: draw(scene, &address, kind, &rows),
-    })
-    .reply()
+    View::new(move |scene| Drawn { title: t!("Events").to_owned(), content: draw(scene, &address, kind, &rows) })
+        .reply()
 }
 
 /// Returns the newest events that the user may see, described in the user's language. Events without a description are

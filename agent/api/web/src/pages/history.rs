@@ -41,7 +41,7 @@ pub(super) async fn page(request: PageRequest) -> PageResult {
     let limit = if view == Rows::Versions { VERSIONS_MAX + 1 } else { ROWS as usize };
     let query = HistoryQuery { keys, view, offset: offset as usize, limit };
     let history = request.reader.read(query.clone()).await?;
-    View::new("kv", move |scene| Drawn {
+    View::new(move |scene| Drawn {
         title: format!("{} {}", t!("History"), query.keys.name()),
         content: draw(scene, &query, &history),
     })

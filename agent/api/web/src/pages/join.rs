@@ -13,7 +13,7 @@ use crate::request::{Drawn, PageRequest, PageResult, Scene, Submission, View};
 
 pub(crate) async fn page(request: PageRequest) -> PageResult {
     if request.submission.other_agent(&request.web.token).is_some() {
-        return View::new("", draw_misdirected).reply();
+        return View::new(draw_misdirected).reply();
     }
     let mut address = String::new();
     let mut wan = false;
@@ -52,7 +52,7 @@ pub(crate) async fn page(request: PageRequest) -> PageResult {
         };
         Drawn { title: t!("Join").to_owned(), content }
     };
-    View { notice, ..View::new("", draw) }.reply()
+    View { notice, ..View::new(draw) }.reply()
 }
 
 /// Draws the page for a form that another agent drew. It has no form: submitted from here, one would join this agent

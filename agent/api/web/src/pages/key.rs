@@ -124,7 +124,7 @@ async fn missing(request: &PageRequest, key: String) -> PageResult {
         };
         Drawn { title: t!("Not found").to_owned(), content }
     };
-    View { status: StatusCode::NOT_FOUND, ..View::new("kv", draw) }.reply()
+    View { status: StatusCode::NOT_FOUND, ..View::new(draw) }.reply()
 }
 
 fn absent(key: &str) -> KvEntry {
@@ -143,7 +143,7 @@ async fn show(
     let lock = lock::load(request, &entry).await?;
     let draw = move |scene: &Scene<'_>| Drawn { content: draw(scene, &key, &entry, &lock, draft), title: key };
     // It is safe to refresh this page when keys change, because a refresh leaves a filled-in form alone.
-    View { notice, ..View::new("kv", draw) }.reply()
+    View { notice, ..View::new(draw) }.reply()
 }
 
 fn draw(scene: &Scene<'_>, key: &str, entry: &KvEntry, lock: &Lock, draft: Option<Draft>) -> Html {
@@ -284,7 +284,7 @@ fn creation(folder: String, name: String, value: String, notice: Option<Notice>)
         };
         Drawn { title: t!("New key").to_owned(), content }
     };
-    View { notice, ..View::new("", draw) }.reply()
+    View { notice, ..View::new(draw) }.reply()
 }
 
 /// Shows the confirmation dialog for deleting a key or a folder, or handles its submission. `key` ends in a slash for a
@@ -340,7 +340,7 @@ pub(super) async fn delete(request: PageRequest, key: String) -> PageResult {
         };
         Drawn { title: t!("Delete").to_owned(), content }
     };
-    View { notice, ..View::new("kv", draw) }.reply()
+    View { notice, ..View::new(draw) }.reply()
 }
 
 /// Waits until this server has the change, which the next page shows.

@@ -34,7 +34,7 @@ pub(super) async fn page(request: PageRequest, prefix: String) -> PageResult {
         page = Arc::new(with_deeper_keys(&page, names, &prefix, &filter, address.skip()));
         is_shallow = false;
     }
-    View::new("kv", move |scene| Drawn {
+    View::new(move |scene| Drawn {
         title: if prefix.is_empty() { t!("Keys").to_owned() } else { prefix.clone() },
         content: draw(scene, &prefix, &address, &page, is_shallow),
     })

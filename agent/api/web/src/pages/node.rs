@@ -27,11 +27,7 @@ const SESSIONS_MAX: usize = 20;
 pub(super) async fn page(request: &PageRequest, node: Node) -> PageResult {
     // If the state cannot be read, show the node without sessions: its gossip membership is still known.
     let sessions = request.reader.read(NodeSessions { node: node.name.clone() }).await.unwrap_or_default();
-    View::new("members catalog raft sessions", move |scene| Drawn {
-        content: draw(scene, &node, &sessions),
-        title: node.name,
-    })
-    .reply()
+    View::new(move |scene| Drawn { content: draw(scene, &node, &sessions), title: node.name }).reply()
 }
 
 fn draw(scene: &Scene<'_>, node: &Node, sessions: &[Arc<Session>]) -> Html {

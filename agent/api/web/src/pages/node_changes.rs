@@ -128,7 +128,7 @@ pub(super) async fn page(request: PageRequest, node: Node, change: &'static Chan
         title: format!("{}: {}", (change.title)(), dialog.node.name),
         content: dialog.draw(scene),
     };
-    Ok(Reply::View(View { notice, ..View::new("members raft catalog replication sessions", draw) }))
+    Ok(Reply::View(View { notice, ..View::new(draw) }))
 }
 
 /// Returns the page that is shown after this agent has left the cluster, just before it stops.
@@ -137,7 +137,7 @@ fn left(name: String) -> PageResult {
         let text = t!("{name} has left the cluster, and its agent stops. Open the pages of another agent.", name);
         Drawn { title: name, content: html! { h1 { (t!("Left")) } p { (marked(Mark::Quiet, &text)) } } }
     };
-    View::new("", draw).reply()
+    View::new(draw).reply()
 }
 
 impl Dialog {

@@ -50,7 +50,7 @@ pub(crate) async fn page(request: PageRequest) -> PageResult {
     };
     let since = changed_at(&request, page.rows.nodes());
     let drained = maintenance_checks(&request, page.rows.nodes()).await;
-    View::new("members catalog raft", move |scene| Drawn {
+    View::new(move |scene| Drawn {
         title: t!("Nodes").to_owned(),
         content: draw(scene, &address, &page, &since, &drained),
     })

@@ -50,7 +50,7 @@ pub(crate) async fn page(request: PageRequest) -> PageResult {
     let members = changed_members(&request);
     let unregistered = unregistered(&request).await;
     let lines = events::lines(&request, None, is_important, 0, EVENTS);
-    View::new("catalog replication events conditions", move |scene| Drawn {
+    View::new(move |scene| Drawn {
         title: t!("Overview").to_owned(),
         content: draw(scene, checks.as_ref(), &members, &unregistered, survey, &lines),
     })

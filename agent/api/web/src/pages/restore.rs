@@ -62,7 +62,7 @@ pub(super) async fn page(request: PageRequest) -> PageResult {
         };
         Drawn { title, content }
     };
-    View { status, notice, ..View::new("", draw) }.reply()
+    View { status, notice, ..View::new(draw) }.reply()
 }
 
 async fn send(request: &PageRequest, keys: &Selection, index: u64, fields: &Fields) -> Outcome {

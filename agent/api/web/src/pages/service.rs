@@ -44,7 +44,7 @@ pub(crate) async fn page(request: PageRequest) -> PageResult {
         let text = request.say(|| t!("No instance of {name} is registered now.", name));
         return Err(Failure::NotFound(text));
     }
-    View::new("catalog", move |scene| Drawn { content: draw(scene, &name, &address, &page), title: name }).reply()
+    View::new(move |scene| Drawn { content: draw(scene, &name, &address, &page), title: name }).reply()
 }
 
 /// The ID of the element that has a service instance on the page of its node.

@@ -25,8 +25,7 @@ const COLUMNS: &[Column] = &[
 pub(crate) async fn page(request: PageRequest) -> PageResult {
     let address = request.list_address(&[]);
     let page = request.reader.list(ListOf::Services, &address).await?;
-    View::new("catalog", move |scene| Drawn { title: t!("Services").to_owned(), content: draw(scene, &address, &page) })
-        .reply()
+    View::new(move |scene| Drawn { title: t!("Services").to_owned(), content: draw(scene, &address, &page) }).reply()
 }
 
 fn draw(scene: &Scene<'_>, address: &ListAddress, page: &ListPage) -> Html {

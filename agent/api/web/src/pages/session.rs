@@ -46,11 +46,7 @@ pub(super) async fn page(request: PageRequest) -> PageResult {
         return end(request, session, locks.matched).await;
     }
     let log = lock::log(&request);
-    View::new("sessions kv", move |scene| Drawn {
-        title: lock::name(&session),
-        content: draw(scene, &session, &locks, &log),
-    })
-    .reply()
+    View::new(move |scene| Drawn { title: lock::name(&session), content: draw(scene, &session, &locks, &log) }).reply()
 }
 
 /// The reason why there is no such session, if this agent has the event of its end.
@@ -146,5 +142,5 @@ async fn end(request: PageRequest, session: Arc<Session>, locks: u32) -> PageRes
         };
         Drawn { title: format!("{}: {name}", t!("End session")), content }
     };
-    View { notice, ..View::new("sessions kv", draw) }.reply()
+    View { notice, ..View::new(draw) }.reply()
 }

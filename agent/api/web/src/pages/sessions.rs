@@ -35,11 +35,7 @@ const LOCKS: &[Column] = &[
 pub(super) async fn page(request: PageRequest) -> PageResult {
     let address = request.list_address(&[]);
     let page = request.reader.list(ListOf::Sessions, &address).await?;
-    View::new("sessions kv", move |scene| Drawn {
-        title: t!("Sessions").to_owned(),
-        content: draw(scene, &address, &page),
-    })
-    .reply()
+    View::new(move |scene| Drawn { title: t!("Sessions").to_owned(), content: draw(scene, &address, &page) }).reply()
 }
 
 /// The links between the two lists.
@@ -82,11 +78,8 @@ pub(super) async fn locks(request: PageRequest) -> PageResult {
     let address = request.list_address(&[]);
     let page = request.reader.list(ListOf::Locks, &address).await?;
     let log = lock::log(&request);
-    View::new("sessions kv", move |scene| Drawn {
-        title: t!("Locks").to_owned(),
-        content: draw_locks(scene, &address, &page, &log),
-    })
-    .reply()
+    View::new(move |scene| Drawn { title: t!("Locks").to_owned(), content: draw_locks(scene, &address, &page, &log) })
+        .reply()
 }
 
 fn draw_locks(scene: &Scene<'_>, address: &ListAddress, page: &ListPage, log: &LockLog) -> Html {

@@ -32,7 +32,7 @@ pub(super) async fn page(request: PageRequest) -> PageResult {
     }
     let own = if request.reader.is_signed_in() { own_token(&request).await } else { None };
     let draw = move |scene: &Scene<'_>| Drawn { title: t!("Sign in").to_owned(), content: draw(scene, own.as_ref()) };
-    View { notice, ..View::new("", draw) }.reply()
+    View { notice, ..View::new(draw) }.reply()
 }
 
 /// Reads the user's own ACL token, which needs no permission.

@@ -185,7 +185,7 @@ pub(super) async fn page(request: PageRequest, kind: Kind, item: Option<Item>) -
         };
         Drawn { title: format!("{title}: {heading}"), content }
     };
-    View { notice, ..View::new("", draw) }.reply()
+    View { notice, ..View::new(draw) }.reply()
 }
 
 fn fields(kind: Kind, draft: &Draft, is_new: bool) -> Html {

@@ -31,7 +31,7 @@ pub(super) async fn page(request: PageRequest) -> PageResult {
         };
         Drawn { title: t!("Auth methods").to_owned(), content }
     };
-    View::new("", draw).reply()
+    View::new(draw).reply()
 }
 
 fn draw_method(scene: &Scene<'_>, method: &AuthMethod, rules: &[Arc<BindingRule>]) -> Html {

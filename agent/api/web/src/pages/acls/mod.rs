@@ -209,7 +209,7 @@ pub(super) async fn page(request: PageRequest) -> PageResult {
         "delete" => delete(request, kind, item).await,
         _ => {
             let draw = move |scene: &Scene<'_>| Drawn { content: draw_item(scene, kind, &item), title: item.name };
-            View::new("", draw).reply()
+            View::new(draw).reply()
         }
     }
 }
@@ -231,7 +231,7 @@ async fn list(request: PageRequest, kind: Kind) -> PageResult {
     let rows = sort(rows, &address.sort, |item| *item);
     let page = ListPage { total, matched: u32::try_from(rows.len()).unwrap_or(u32::MAX), ..ListPage::default() };
     let rows: Vec<Item> = rows.into_iter().skip(address.skip() as usize).take(ROWS as usize).cloned().collect();
-    View::new("", move |scene| Drawn {
+    View::new(move |scene| Drawn {
         title: kind.title().to_owned(),
         content: draw_list(scene, kind, &address, &page, &rows),
     })
@@ -402,5 +402,5 @@ async fn delete(request: PageRequest, kind: Kind, item: Item) -> PageResult {
         };
         Drawn { title: t!("Delete").to_owned(), content }
     };
-    Ok(Reply::View(View { notice, ..View::new("", draw) }))
+    Ok(Reply::View(View { notice, ..View::new(draw) }))
 }
