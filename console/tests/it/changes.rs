@@ -62,7 +62,7 @@ fn events_begin_with_the_last_hour_and_denied_names_the_token_and_the_key() {
     }
     agent.put("catalog/deregister", r#"{"Node": "far"}"#);
     let (_, text) = agent.run(&["events"]);
-    let rows = ["service registered: shop, by ", "shop (up): passing to critical: 503", "node deregistered: far"];
+    let rows = ["service registered: shop, by ", "shop: passing to critical: 503 (up)", "node deregistered: far"];
     let positions = rows.map(|row| text.find(row).unwrap_or_else(|| panic!("{row}: {text}")));
     assert!(positions.is_sorted(), "{text}");
 

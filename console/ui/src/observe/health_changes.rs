@@ -5,7 +5,8 @@ use std::collections::HashSet;
 
 use shared_api::changes::{HealthChange, HealthChanges, WINDOW_US};
 use shared_cluster::mark::Mark;
-use shared_cluster::wording::{check_mark, event_text};
+use shared_cluster::wording::check_mark;
+use shared_cluster::wording::event_text::CheckLabel;
 use shared_events::{Level, MemberStatus};
 use shared_i18n::{t, translate};
 use shared_lists::health::{Health, SERF_HEALTH, is_maintenance};
@@ -102,13 +103,13 @@ fn beginning(cluster: &Cluster, at: WallTime) -> Vec<Entry> {
 
 /// The entry of a check that has failed since its registration, or since before the known changes.
 fn failure(check: &Check, now: WallTime) -> NewEntry {
-    let subject = event_text::check_subject(&check.service, &check.id);
+    let CheckLabel { subject, suffix } = CheckLabel::new(&check.service, &check.id);
     let status = &check.status;
     let output = check.words();
     let text = match check.since {
         Some(_) => t!("{subject}: {status} from here on{output}", subject, status, output),
         None => t!("{subject}: {status} before the console connected{output}", subject, status, output),
-    };
+    } + &suffix;
     // The entry follows that of the check's registration, which has the same time.
     let at = check.since.map_or(now, |since| WallTime::from_micros(since.micros().saturating_add(1)));
     found(at, &check.node, Kind::Check, check_mark(&check.id, check.health), text)

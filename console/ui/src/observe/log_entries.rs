@@ -4,7 +4,8 @@ use shared_cluster::election::{Election, Outcome, Vote};
 use shared_cluster::mark::Mark;
 use shared_cluster::raft::Peer;
 use shared_cluster::timeline::Phase;
-use shared_cluster::wording::{self, election_text, event_text};
+use shared_cluster::wording::event_text::{self, CheckLabel};
+use shared_cluster::wording::{self, election_text};
 use shared_events::{ElectionRecord, ElectionResult, Level, MemberState, Pool};
 use shared_i18n::t;
 use shared_lists::check_output;
@@ -249,8 +250,8 @@ pub(super) fn status_change(at: WallTime, node: &str, change: &StatusChange<'_>,
     let level = if health <= Health::Warning { Level::Warn } else { Level::Info };
     let output = output.lines().next().unwrap_or_default();
     let output = if output.is_empty() { String::new() } else { format!(": {}", check_output::reason(output)) };
-    let subject = event_text::check_subject(service, check_id);
-    let text = t!("{subject}: {before} to {status}{output}", subject, before, status, output);
+    let CheckLabel { subject, suffix } = CheckLabel::new(service, check_id);
+    let text = t!("{subject}: {before} to {status}{output}", subject, before, status, output) + &suffix;
     let new =
         NewEntry { at, node: node.to_owned(), kind: Kind::Check, level, mark: wording::health_mark(health), text };
     new.about(Subject::new(Topic::Health(health), node, check_id), clock)

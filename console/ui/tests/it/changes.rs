@@ -137,9 +137,9 @@ fn the_timeline_begins_with_the_past_in_order_of_time() {
         receive(&mut scenario, ms, report(Origin::Servers { is_first: true }, keys));
     }
     let expected =
-        ["key written: cause", "shop (up): passing to critical", "key written: cure", "shop (up): critical to passing"];
+        ["key written: cause", "shop: passing to critical (up)", "key written: cure", "shop: critical to passing (up)"];
     let mut rows = timeline(&scenario);
-    rows.retain(|row| row.starts_with("shop (up): ") || row.starts_with("key "));
+    rows.retain(|row| row.starts_with("shop: ") || row.starts_with("key "));
     assert_eq!(rows, expected);
     for (keys, shows_health) in [("H", false), ("esc", true), ("H 5", true)] {
         scenario.press(keys);
@@ -155,7 +155,7 @@ fn a_live_change_of_health_is_not_repeated_by_the_history_and_hides_none_of_anot
     }
     let changes = ["srv-2", "srv-3"].map(|node| health(node, 61_900, "passing", "critical")).to_vec();
     receive(&mut scenario, 62_100, Polled::HealthChanges(Some(HealthChanges { since: t(-3_600_000), changes })));
-    assert_eq!(rows_with(&scenario, "shop (up): "), 2);
+    assert_eq!(rows_with(&scenario, "shop: "), 2);
 }
 
 #[test]
@@ -167,7 +167,7 @@ fn another_datacenter_has_its_own_past() {
         let changes = vec![health(node, -35_000, "passing", "critical")];
         receive(&mut scenario, 61_000, Polled::HealthChanges(Some(HealthChanges { since: t(-3_600_000), changes })));
     }
-    assert_eq!(rows_with(&scenario, "shop (up): passing to critical"), 2);
+    assert_eq!(rows_with(&scenario, "shop: passing to critical (up)"), 2);
 }
 
 #[test]
@@ -176,7 +176,7 @@ fn without_a_history_the_timeline_begins_with_the_present_failures() {
     let checks = [("a", "critical"), ("b", "passing")].map(|(id, status)| fixture::check("n", id, id, status, "503"));
     scenario.polled(1_000, Polled::Checks(checks.to_vec()));
     receive(&mut scenario, 1_100, Polled::HealthChanges(None));
-    assert_eq!(timeline(&scenario), ["a (a): critical before the console connected: 503"]);
+    assert_eq!(timeline(&scenario), ["a: critical before the console connected: 503 (a)"]);
 }
 
 #[test]

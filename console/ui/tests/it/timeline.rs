@@ -191,15 +191,26 @@ fn a_check_that_fails_recovers_and_fails_again_has_three_rows_beside_another_ins
             world.flip(300, instance);
             world.poll();
         }
-        let failed = "web (web-1): passing to critical";
+        let failed = "web: passing to critical (web-1)";
         for keys in ["1", "5"] {
             world.scenario.press(keys);
             let screen = world.scenario.screen(120, 60);
-            let rows: Vec<_> = screen.lines().filter_map(|line| line[line.find("web (web-")?..].get(..32)).collect();
-            let expected = [failed, "web (web-2): passing to critical", "web (web-1): critical to passing", failed];
+            let rows: Vec<_> = screen.lines().filter_map(|line| line[line.find("web: ")?..].get(..32)).collect();
+            let expected = [failed, "web: passing to critical (web-2)", "web: critical to passing (web-1)", failed];
             assert_eq!(rows, expected, "{screen}");
         }
     }
+}
+
+#[test]
+fn a_generated_id_leaves_the_new_status_in_its_row() {
+    let mut scenario = fixture::three();
+    let id = "_nomad-check-8a9f3c2e7b1d4f60a5c8e2b7d9f1a3c5e7092b4d";
+    for (ms, status) in [(61_000, "passing"), (62_000, "critical")] {
+        scenario.polled(ms, Polled::Checks(vec![fixture::check("srv-2", id, "payments-reconciliation", status, "")]));
+    }
+    let screen = scenario.screen(80, 24);
+    assert!(screen.contains("payments-reconciliation: passing to critical"), "{screen}");
 }
 
 #[test]
@@ -215,12 +226,12 @@ fn a_failure_during_an_outage_does_not_get_the_time_of_the_reconnection() {
             assert_eq!((since, flaps), (Some(world.truth[0].time), 2));
             assert_shows(
                 &mut world.scenario,
-                &["web (web-2): passing to critical", "web (web-2): critical to passing"],
+                &["web: passing to critical (web-2)", "web: critical to passing (web-2)"],
             );
             assert_hides(&mut world.scenario, &["in the last", "events may be missing"]);
         } else {
             assert_eq!((since, flaps), (None, 0));
-            let rows = ["gap of 38s: events may be missing", "in the last 38s: web (web-1): passing to critical"];
+            let rows = ["gap of 38s: events may be missing", "in the last 38s: web: passing to critical (web-1)"];
             assert_shows(&mut world.scenario, &rows);
         }
     }

@@ -114,25 +114,25 @@ pub fn service(event: &ServiceEvent) -> Option<(Mark, String)> {
     }
 }
 
-/// Names a check so that it differs from all others of its node: `web`, `web (web-2)`, `web (disk)`, or the ID of a
-/// check without a service.
-pub fn check_subject(service: &str, check_id: &str) -> String {
-    match check_id.strip_prefix("service:") {
-        _ if service.is_empty() => check_id.to_owned(),
-        Some(instance) if instance == service => service.to_owned(),
-        instance => format!("{service} ({})", ends_of(instance.unwrap_or(check_id))),
-    }
+/// The start and end of a line about a check, by which it differs from lines about the other checks of its node.
+#[derive(Debug, PartialEq, Eq)]
+pub struct CheckLabel<'a> {
+    /// The service, or the ID of a check without one.
+    pub subject: &'a str,
+    /// The instance or ID, as in ` (web-2)`, if it differs from the subject. It comes last, because a generated ID
+    /// would push the news out of its row.
+    pub suffix: String,
 }
 
-/// Shortens a generated ID, such as Nomad's, which would push the news out of its row.
-fn ends_of(id: &str) -> String {
-    const HEAD: usize = 20;
-    const TAIL: usize = 12;
-    let letters: Vec<char> = id.chars().collect();
-    if letters.len() <= HEAD + TAIL + 1 {
-        return id.to_owned();
+impl<'a> CheckLabel<'a> {
+    pub fn new(service: &'a str, check_id: &'a str) -> Self {
+        if service.is_empty() {
+            return Self { subject: check_id, suffix: String::new() };
+        }
+        let id = check_id.strip_prefix("service:").unwrap_or(check_id);
+        let is_of_namesake = id == service && id != check_id;
+        Self { subject: service, suffix: if is_of_namesake { String::new() } else { format!(" ({id})") } }
     }
-    letters[..HEAD].iter().chain(&['…']).chain(&letters[letters.len() - TAIL..]).collect()
 }
 
 fn check(event: &CheckEvent) -> Option<(Mark, String)> {
@@ -142,13 +142,13 @@ fn check(event: &CheckEvent) -> Option<(Mark, String)> {
         CheckStatus::Warning => "warning",
         CheckStatus::Critical => "critical",
     };
-    let subject =
-        if state.service.is_empty() { state.name.clone() } else { check_subject(&state.service, &state.check_id) };
+    let id = if state.service.is_empty() { &state.name } else { &state.check_id };
+    let CheckLabel { subject, suffix } = CheckLabel::new(&state.service, id);
     let before = word(*from);
     let status = word(state.status);
     let output = check_output::reason(&state.output.split_whitespace().collect::<Vec<_>>().join(" "));
     let output = if output.is_empty() { output } else { format!(", {output}") };
-    let text = format!("{subject}: {before} → {status}{output}");
+    let text = format!("{subject}: {before} → {status}{output}{suffix}");
     Some((wording::check_mark(&state.check_id, Health::parse(status)), text))
 }
 
@@ -226,11 +226,10 @@ mod tests {
 
     #[test]
     fn checks_of_one_service_on_one_node_have_different_names() {
-        let names = ["service:web", "service:web-2", "service:web-2:1", "disk"].map(|id| check_subject("web", id));
-        assert_eq!(names, ["web", "web (web-2)", "web (web-2:1)", "web (disk)"]);
-        assert_eq!(check_subject("", "serfHealth"), "serfHealth");
-        let of_nomad = check_subject("web", "_nomad-check-8a9f3c2e7b1d4f60a5c8e2b7d9f1a3c5e7092b4d");
-        assert_eq!(of_nomad, "web (_nomad-check-8a9f3c2…a3c5e7092b4d)");
+        let suffixes =
+            ["service:web", "service:web-2", "service:web-2:1", "web"].map(|id| CheckLabel::new("web", id).suffix);
+        assert_eq!(suffixes, ["", " (web-2)", " (web-2:1)", " (web)"]);
+        assert_eq!(CheckLabel::new("", "serfHealth"), CheckLabel { subject: "serfHealth", suffix: String::new() });
     }
 
     #[test]
