@@ -31,7 +31,7 @@ pub struct NodeRow<'a> {
     pub checks: Option<HealthCounts>,
 }
 
-/// What gossip knows about the agent of a node.
+/// The agent of a node, as gossip knows it.
 #[derive(Clone, Copy, Debug, Default)]
 pub enum Presence<'a> {
     #[default]
