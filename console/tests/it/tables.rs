@@ -112,6 +112,8 @@ fn the_exit_code_judges_the_printed_rows() {
     assert_eq!(rows(&["members", "--filter", "status=alive"]).0, Some(0));
     assert_eq!(rows(&["members", "--filter", "node=srv-3"]).0, Some(2));
     assert_eq!(rows(&["services", "--filter", "!web"]).0, Some(0));
+    let on = |node: &str| rows(&["services", "--filter", &format!("node={node}")]);
+    assert_eq!(["srv-1", "srv-2"].map(on).map(|(code, rows)| (code, rows.len())), [(Some(0), 1), (Some(2), 1)]);
 }
 
 #[test]

@@ -12,6 +12,7 @@ use console_fixture::{AGENT, IDS, Scenario, assert_hides, assert_shows, check, m
 use console_recording::{Limits, Recorder, Recording, Writer};
 use console_ui::messages::connection::{AgentId, AgentKind, ConnectionState, Listing};
 use console_ui::messages::effect::Discover;
+use console_ui::messages::node_dump::NodeDump;
 use console_ui::messages::polled::{EntryNode, EntryService, InstanceEntry, Polled};
 use console_ui::messages::{DiscoveredServer, Effect, Msg, Screen, Seek, SeekTo, StreamFrame};
 use console_ui::model::{Model, Recording as Kind, Setup};
@@ -217,6 +218,24 @@ fn a_removed_service_is_forgotten_and_recorded_again_when_it_returns() {
     recorder.flush(t(40_000));
     let text = content(directory.path());
     assert_eq!(["{\"FilteredByAcls\":", "\"service\":\"job\""].map(|it| text.matches(it).count()), [2, 2]);
+}
+
+#[test]
+fn later_segments_count_instances_that_were_read_before_the_last_list_of_names() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut live = fixture::three();
+    let names = |names: &[&str]| Polled::Services(names.iter().map(|it| ((*it).to_owned(), Vec::new())).collect());
+    let node = serde_json::json!({"Node": "srv-1", "Services": [{"ID": "job", "Service": "job"}]});
+    let dump: NodeDump = fixture::answer(serde_json::json!([node]));
+    live.polled(61_000, names(&["job"]));
+    live.polled(61_000, Polled::Checks(Vec::new()));
+    live.polled(62_000, Polled::AllInstances(dump.into_registrations()));
+    live.polled(63_000, names(&["job", "new"]));
+    let mut recorder = recorder(directory.path(), 0);
+    feed(&mut recorder, &live.sent);
+    recorder.flush(t(31 * MINUTE));
+    let past = replay(&files(directory.path())[1], SeekTo::End).model.past.expect("the end of the recording");
+    assert_eq!(past.cluster.services.find("job").map(|job| job.instances().count()), Some(1));
 }
 
 #[test]

@@ -317,6 +317,16 @@ fn forbidden_instances_affect_their_pane_only() {
 }
 
 #[test]
+fn counts_stay_marked_as_old_when_the_selected_service_is_answered() {
+    let mut scenario = fixture::catalog();
+    scenario.press("4 j");
+    let source = Source::AllInstances;
+    scenario.send(Msg::PollFailed { agent: AGENT, at: t(590_100), source, error: PollError::Forbidden });
+    scenario.polled(590_200, web("passing", "", &[]));
+    assert_shows(&mut scenario, &["counts outdated: 403"]);
+}
+
+#[test]
 fn history_covers_checks() {
     let mut scenario = fixture::catalog();
     scenario.polled(600_000, Polled::Checks(checks("passing", "")));
