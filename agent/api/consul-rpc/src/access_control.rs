@@ -18,7 +18,7 @@ use shared_api::login::{AuthMethod, BindingRule, Login};
 use uuid::Uuid;
 
 use super::Context;
-use super::request::{apply, write};
+use super::request::{apply, edit, write_edit};
 use crate::incoming::{Answered, Incoming, Meta, MethodError};
 use crate::reads::acl::AclArgs;
 
@@ -75,7 +75,7 @@ pub(super) async fn resolve_policies(context: &Context, mut incoming: Incoming) 
 }
 
 async fn delete(incoming: &Incoming, command: AclCommand) -> Answered {
-    write(&incoming.backend, command.into()).await?;
+    write_edit(incoming, command.into()).await?;
     // Consul replies with the name of the deleted object. Clients ignore it, so an empty string is enough.
     Ok(encode(""))
 }
@@ -115,7 +115,7 @@ pub(super) async fn bootstrap(_: &Context, mut incoming: Incoming) -> Answered {
 pub(super) async fn set_token(_: &Context, mut incoming: Incoming) -> Answered {
     let Entries { token, create, .. } = incoming.take_arguments()?;
     let write = acl::token(token, create).map_err(MethodError::rejected)?;
-    Ok(encode(&Token::from(&apply(&incoming.backend, write).await?)))
+    Ok(encode(&Token::from(&edit(&incoming, write).await?)))
 }
 
 pub(super) async fn clone_token(_: &Context, mut incoming: Incoming) -> Answered {
@@ -127,33 +127,33 @@ pub(super) async fn clone_token(_: &Context, mut incoming: Incoming) -> Answered
 
 pub(super) async fn set_policy(_: &Context, mut incoming: Incoming) -> Answered {
     let write = acl::policy(incoming.take_arguments::<Entries>()?.policy).map_err(MethodError::rejected)?;
-    Ok(encode(&Policy::from(&*apply(&incoming.backend, write).await?)))
+    Ok(encode(&Policy::from(&*edit(&incoming, write).await?)))
 }
 
 pub(super) async fn set_role(_: &Context, mut incoming: Incoming) -> Answered {
     let write = acl::role(incoming.take_arguments::<Entries>()?.role).map_err(MethodError::rejected)?;
-    Ok(encode(&Role::from(&apply(&incoming.backend, write).await?)))
+    Ok(encode(&Role::from(&edit(&incoming, write).await?)))
 }
 
 pub(super) async fn set_auth_method(_: &Context, mut incoming: Incoming) -> Answered {
     let method = incoming.take_arguments::<Entries>()?.auth_method;
-    Ok(encode(&apply(&incoming.backend, method).await?))
+    Ok(encode(&edit(&incoming, method).await?))
 }
 
 pub(super) async fn delete_auth_method(_: &Context, mut incoming: Incoming) -> Answered {
     let AclArgs { auth_method_name: name, .. } = incoming.take_arguments()?;
-    write(&incoming.backend, LoginCommand::DeleteMethod { name }.into()).await?;
+    write_edit(&incoming, LoginCommand::DeleteMethod { name }.into()).await?;
     Ok(encode(&true))
 }
 
 pub(super) async fn set_binding_rule(_: &Context, mut incoming: Incoming) -> Answered {
     let write = acl::binding_rule(incoming.take_arguments::<Entries>()?.binding_rule).map_err(MethodError::rejected)?;
-    Ok(encode(&apply(&incoming.backend, write).await?))
+    Ok(encode(&edit(&incoming, write).await?))
 }
 
 pub(super) async fn delete_binding_rule(_: &Context, mut incoming: Incoming) -> Answered {
     let id = id::parse(&incoming.take_arguments::<AclArgs>()?.binding_rule_id, "acl binding rule")?;
-    write(&incoming.backend, LoginCommand::DeleteRule { id }.into()).await?;
+    write_edit(&incoming, LoginCommand::DeleteRule { id }.into()).await?;
     Ok(encode(&true))
 }
 

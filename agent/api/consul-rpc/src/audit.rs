@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use agent_audit::{Audit, Pending, Request, RpcResult};
+use agent_backend::writes::check_and_set::plain_method;
 use agent_rpc::msgpack::{decode, field, items};
 use bytes::Bytes;
 
@@ -18,7 +19,7 @@ pub(super) async fn call(
 ) -> Answered {
     let token = decode::<CommonArgs>(&arguments).unwrap_or_default().token;
     let caller = context.backend.with_sent_token(token.as_str());
-    let pending = audit.begin_rpc(&caller, peer, method, &arguments).await;
+    let pending = audit.begin_rpc(&caller, peer, plain_method(method), &arguments).await;
     let answer = table::call(context, method, arguments).await;
     let errors = answer.as_ref().ok().and_then(|reply| items(field(reply, "Errors")?));
     let is_rolled_back = errors.is_some_and(|errors| !errors.is_empty());

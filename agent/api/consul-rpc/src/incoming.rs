@@ -108,6 +108,8 @@ pub(crate) struct CommonArgs {
     node_meta_filters: Option<NodeMeta>,
     /// Set when a Quorate agent sends the call to refresh an entry of its cache.
     quorate_cache: bool,
+    /// The modify index that the object of a conditional write must have.
+    pub(crate) quorate_index: Option<u64>,
 }
 
 /// The origin of a query: the node from which `?near=` measures distances, and the client's IP address.

@@ -28,7 +28,7 @@ use uuid::Uuid;
 
 use super::Context;
 use super::reads::session::named_session;
-use super::request::{apply, write};
+use super::request::{apply, edit, write};
 use super::transaction::key_fields;
 use crate::incoming::{Answered, Incoming, Meta, MethodError, Source};
 
@@ -163,7 +163,7 @@ pub(super) async fn write_prepared_query(_: &Context, mut incoming: Incoming) ->
         }
         _ => return Err(MethodError::Rejected(format!("Unknown prepared query operation: {op}"))),
     };
-    apply(&incoming.backend, command).await?;
+    edit(&incoming, command).await?;
     Ok(encode(&id))
 }
 

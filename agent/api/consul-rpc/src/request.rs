@@ -2,15 +2,27 @@
 //! server.
 
 use agent_backend::writes::Write;
-use agent_backend::{Backend, Error};
-use agent_store::command::Command;
+use agent_backend::{Backend, Error, Expected};
+use agent_store::command::{Command, Outcome};
 
-pub(super) async fn write(backend: &Backend, command: Command) -> Result<(), Error> {
+use crate::incoming::Incoming;
+
+pub(super) async fn write(backend: &Backend, command: Command) -> Result<Outcome, Error> {
     let _running = backend.begin_sent_write().ok_or(Error::NoLeader)?;
-    backend.write(command).await.map(drop)
+    Ok(backend.write(command).await?.1)
 }
 
 pub(super) async fn apply<W: Write>(backend: &Backend, write: W) -> Result<W::Reply, Error> {
     let _running = backend.begin_sent_write().ok_or(Error::NoLeader)?;
     backend.apply(write).await
+}
+
+/// Creates, replaces or deletes an ACL object or a prepared query, under the condition of the call if it has one.
+pub(super) async fn edit<W: Write>(incoming: &Incoming, edit: W) -> Result<W::Reply, Error> {
+    Expected::take(write_edit(incoming, edit.into_command()).await?)
+}
+
+/// Like [`edit`], for any such command.
+pub(super) async fn write_edit(incoming: &Incoming, command: Command) -> Result<Outcome, Error> {
+    write(&incoming.backend, command.if_index(incoming.args.quorate_index)).await
 }

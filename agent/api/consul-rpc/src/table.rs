@@ -15,6 +15,7 @@ use agent_backend::calls::txn::ReadOnlyTxn;
 use agent_backend::operations;
 use agent_backend::operations::forwarded::KEYRING_OPERATION;
 use agent_backend::traffic::Direction;
+use agent_backend::writes::check_and_set::plain_method;
 use agent_backend::{RequestKind, writes};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -153,6 +154,7 @@ pub(super) fn is_audited(method: &str) -> bool {
 /// Returns the name and direction under which a call is counted. A coordinate update does not count as a write, since
 /// it does not change the replicated state.
 pub(super) fn counted_as(method: &str) -> (&'static str, Direction) {
+    let method = plain_method(method);
     let find = |table: &[(&'static str, Handler)]| table.iter().map(|(name, _)| *name).find(|name| *name == method);
     match find(WRITES) {
         Some(name @ "Coordinate.Update") => (name, Direction::Read),
@@ -168,7 +170,8 @@ pub async fn call(context: &Context, method: &str, arguments: Bytes) -> Answered
         Err(MethodError::Decode(_)) if method.starts_with("ConfigEntry.") => return Err(context.no_mesh.into()),
         incoming => incoming?,
     };
-    let find = |table: &[(&str, Handler)]| table.iter().find(|(name, _)| *name == method).map(|(_, handler)| *handler);
+    let plain = plain_method(method);
+    let find = |table: &[(&str, Handler)]| table.iter().find(|(name, _)| *name == plain).map(|(_, handler)| *handler);
     let answering = if let Some(handler) = find(GLOBAL) {
         handler(context, incoming)
     } else {

@@ -11,6 +11,7 @@ mod ca;
 mod catalog;
 mod catalog_query;
 mod changes;
+pub mod check_and_set;
 pub mod command;
 mod coordinates;
 mod digest;
@@ -194,6 +195,10 @@ impl Store {
                 self.set_coordinate(index, command.0, changes);
                 Outcome::Done
             }
+            Command::IfIndex(expected, command) => match self.check_index(&command, expected) {
+                Ok(()) => self.execute(at, *command, changes),
+                Err(reason) => Outcome::refused(&reason),
+            },
             Command::Once(id, command) => self.write_results.recall(id).unwrap_or_else(|| {
                 let outcome = self.execute(at, *command, changes);
                 self.write_results.remember(id, at, &outcome);

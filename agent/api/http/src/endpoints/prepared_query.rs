@@ -108,7 +108,7 @@ pub(super) async fn queries(mut request: ApiRequest) -> Result<Response, ErrorRe
         Err(error) => return Err(invalid(&request, &fields, error).await.into()),
     };
     let id = query.id;
-    let id = request.backend.apply(PreparedQueryCommand::Create(Box::new(query))).await?.unwrap_or(id);
+    let id = request.edit(PreparedQueryCommand::Create(Box::new(query))).await?.unwrap_or(id);
     response::json(&request, &Created { id: id.to_string() })
 }
 
@@ -194,15 +194,12 @@ async fn update(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
         Ok(query) => query,
         Err(error) => return Err(invalid_update(&request, id, &fields, error).await?.into()),
     };
-    request.backend.apply(PreparedQueryCommand::Update(Box::new(query))).await?;
+    request.edit(PreparedQueryCommand::Update(Box::new(query))).await?;
     Ok(response::empty())
 }
 
 async fn delete(request: &ApiRequest) -> Result<Response, ErrorResponse> {
-    request
-        .backend
-        .apply(PreparedQueryCommand::Delete { id: id_to_change(request, &Fields::default()).await? })
-        .await?;
+    request.edit(PreparedQueryCommand::Delete { id: id_to_change(request, &Fields::default()).await? }).await?;
     Ok(response::empty())
 }
 

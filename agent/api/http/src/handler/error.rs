@@ -135,6 +135,12 @@ pub(crate) enum Error {
     /// The request conflicts with the current state. Nothing changed.
     #[error("{0}")]
     Conflict(String),
+    /// The object does not have the index of `?cas=`. Nothing changed.
+    #[error("{0}")]
+    CasFailed(String),
+    /// The servers cannot obey `?cas=`, for this reason. Nothing changed.
+    #[error("{0}. Nothing was changed: compare the ModifyIndex yourself, and repeat the request without ?cas=")]
+    CasUnsupported(String),
     #[error("{path} is not forwarded to datacenter {datacenter:?}: ask an agent there, or name no datacenter")]
     NotForwarded { path: &'static str, datacenter: String },
     #[error("Failed to create boolean expression evaluator: {0}")]
@@ -231,7 +237,7 @@ impl Error {
             | Self::UnknownSession(_)
             | Self::IntentionNotFound
             | Self::ConfigEntryNotFound(..) => StatusCode::NOT_FOUND,
-            Self::Conflict(_) => StatusCode::CONFLICT,
+            Self::Conflict(_) | Self::CasFailed(_) => StatusCode::CONFLICT,
             Self::Misdirected { .. } => StatusCode::MISDIRECTED_REQUEST,
             Self::Relay { .. } => StatusCode::BAD_GATEWAY,
             Self::CoordinatesDisabled | Self::AclsDisabled => StatusCode::UNAUTHORIZED,
@@ -265,9 +271,11 @@ impl Error {
             | Self::TxnBodyTooLarge(_)
             | Self::TxnBody(BodyError::TooManyOperations(_)) => StatusCode::PAYLOAD_TOO_LARGE,
             Self::UserEvent(error) if error.is_too_long() => StatusCode::PAYLOAD_TOO_LARGE,
-            Self::NotImplemented(_) | Self::MeshFeature(_) | Self::Peering | Self::DnsDisabled => {
-                StatusCode::NOT_IMPLEMENTED
-            }
+            Self::NotImplemented(_)
+            | Self::MeshFeature(_)
+            | Self::Peering
+            | Self::DnsDisabled
+            | Self::CasUnsupported(_) => StatusCode::NOT_IMPLEMENTED,
             Self::Sidecar { .. } => StatusCode::BAD_REQUEST,
             Self::ShuttingDown | Self::Registration(RegistrationError::ShuttingDown) => StatusCode::SERVICE_UNAVAILABLE,
             Self::NoMemory | Self::Registration(RegistrationError::QueueFull) => StatusCode::TOO_MANY_REQUESTS,
@@ -307,9 +315,9 @@ impl Error {
 
     /// Whether the error indicates a problem, and so belongs in the log. `DnsDisabled` does not, because it is how the
     /// doctor learns that DNS is off. Nor does `ShuttingDown`, which may also end a blocking query whose client has
-    /// disconnected.
+    /// disconnected. A program that uses check-and-set expects its refusals.
     pub(crate) fn is_logged(&self) -> bool {
-        !matches!(self, Self::DnsDisabled | Self::ShuttingDown)
+        !matches!(self, Self::DnsDisabled | Self::ShuttingDown | Self::CasFailed(_) | Self::CasUnsupported(_))
     }
 
     /// The part of the service mesh that the request has asked for.

@@ -3,6 +3,7 @@
 use std::fmt::Debug;
 
 use agent_runtime::conditions::{self, REFUSAL_TIME};
+use agent_store::check_and_set::{CAS_FAILED, CasError};
 use serde::{Deserialize, Serialize};
 use shared_acl::Denial;
 use shared_api::conditions::Kind;
@@ -14,6 +15,9 @@ pub const ACL_DISABLED: &str = "ACL support disabled";
 pub(crate) const ACL_NOT_FOUND: &str = "ACL not found";
 pub(crate) const UNRESOLVED: &str = "no server resolves the token";
 pub const QUERY_NOT_FOUND: &str = "Query not found";
+/// The start and the end of the two refusals of a request that the servers do not understand.
+pub(crate) const NOT_SUPPORTED: &str = "not every server of this cluster supports this request";
+pub(crate) const EARLIER_VERSION: &str = "runs an earlier version without support for this request: upgrade it";
 
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
@@ -97,6 +101,16 @@ impl Error {
         matches!(self.origin(), Self::Refused(text) if names_unknown_entry(text))
     }
 
+    /// Whether a conditional write was refused because its object has another index.
+    pub fn is_cas_failure(&self) -> bool {
+        matches!(self.origin(), Self::Refused(text) if text.starts_with(CAS_FAILED))
+    }
+
+    /// Whether the request was refused because a server runs an earlier release, or Consul.
+    pub fn is_unsupported(&self) -> bool {
+        matches!(self.origin(), Self::Refused(text) if text.starts_with(NOT_SUPPORTED) || text.ends_with(EARLIER_VERSION))
+    }
+
     /// Whether ACLs have refused the request: its token is unknown, or may not do this.
     pub fn is_denied(&self) -> bool {
         matches!(self.origin(), Self::PermissionDenied(_) | Self::AclNotFound(_))
@@ -173,6 +187,12 @@ impl Throttled {
     /// Recognises a refusal by its text, which is all that HashiCorp's servers send.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         [Self::Elsewhere, Self::Later, Self::Signing].into_iter().find(|error| error.to_string() == text)
+    }
+}
+
+impl From<CasError> for Error {
+    fn from(error: CasError) -> Self {
+        Self::Refused(error.to_string())
     }
 }
 

@@ -35,7 +35,7 @@ pub enum AnsweredBy<'a> {
 
 impl<'a> AnsweredBy<'a> {
     pub(crate) fn of_command(command: &'a Command) -> Self {
-        let Command::Acl(command) = command else { return Self::ThisDatacenter };
+        let Command::Acl(command) = command.bare() else { return Self::ThisDatacenter };
         match &**command {
             AclCommand::CreateToken(draft) if draft.is_local => AnsweredBy::LocalToken,
             AclCommand::UpdateToken(draft) => AnsweredBy::Accessor(draft.accessor),

@@ -25,7 +25,9 @@ pub mod writes;
 
 pub(crate) use self::credentials::{Credentials, Execution};
 pub use self::error::{ACL_DISABLED, Error, QUERY_NOT_FOUND, Throttled};
-pub(crate) use self::error::{ACL_NOT_FOUND, HOPS_MAX, UNRESOLVED, names_unknown_entry};
+pub(crate) use self::error::{
+    ACL_NOT_FOUND, EARLIER_VERSION, HOPS_MAX, NOT_SUPPORTED, UNRESOLVED, names_unknown_entry,
+};
 pub use self::failure::AttemptError;
 pub(crate) use self::failure::{classify_consul_error, classify_remote_error, classify_rpc_error};
 pub(crate) use self::kind::AnsweredBy;

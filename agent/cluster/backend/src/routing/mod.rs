@@ -13,6 +13,7 @@ mod follower_reads;
 mod outage;
 mod performing;
 pub(crate) mod reading;
+mod replicated_index;
 pub(crate) mod route;
 pub(crate) mod router;
 mod secondary;

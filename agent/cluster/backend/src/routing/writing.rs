@@ -11,7 +11,7 @@ use crate::acl::identity::Permissions;
 use crate::requests::consul::Server;
 use crate::requests::expected::Expected;
 use crate::requests::wire::{Request, Response};
-use crate::requests::writes::{Written, change};
+use crate::requests::writes::Written;
 use crate::requests::{AnsweredBy, AttemptError, Error, Options, RequestKind};
 use crate::routing::exchange::{Attempting, Exchange};
 use crate::routing::route::Origin;
@@ -26,6 +26,14 @@ impl Router {
         sent_id: Option<WriteId>,
         command: EncodedCommand,
     ) -> Result<Written, Error> {
+        if let Command::IfIndex(index, edit) = &*command
+            && !self.is_remote()
+            && self.answering_primary(AnsweredBy::of_command(edit))?.is_some()
+        {
+            let index = self.index_in_primary(edit, *index).boxed().await?;
+            let command = Command::IfIndex(index, edit.clone()).into();
+            return self.in_primary()?.write_with(origin, sent_id, command).boxed().await;
+        }
         let gives_id = sent_id.is_none() && origin == Origin::Client && self.servers_take_id(&command);
         let writer = gives_id.then(|| self.write_ids().next());
         let id = writer.as_ref().map_or(sent_id, |writer| Some(writer.id));
@@ -152,7 +160,7 @@ impl Exchange for Writing {
                 return Err(AttemptError::Permanent(Error::WriteIdRefused));
             }
             // The index is 0, because Consul's servers do not report the index of a write.
-            self.reply = Some((0, server.write(change(&self.command)).await?));
+            self.reply = Some((0, server.write(&self.command).await?));
             Ok(())
         })
     }

@@ -41,7 +41,8 @@ impl LocalServer {
             let text = format!("Invalid bootstrap reset index (specified {reset_index}, reset index: {expected})");
             return Err(AttemptError::refused(text));
         }
-        let response = self.write_as(id, None, AclCommand::Bootstrap { accessor, secret, reset_index }.into()).await?;
+        let response =
+            self.write_as(id, None, None, AclCommand::Bootstrap { accessor, secret, reset_index }.into()).await?;
         if let (_, Outcome::Acl(outcome)) = &response
             && matches!(**outcome, AclOutcome::Token(_))
         {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use agent_raft::WriteError;
 use agent_runtime::conditions::EXPLAINED;
 use agent_runtime::{bulk, clock};
+use agent_store::check_and_set::Edited;
 use agent_store::command::{
     AclCommand, Command, EncodedCommand, FORMAT_MIN, KvCommand, LoginCommand, Outcome, RestoreCommand, SessionCommand,
     WriteId,
@@ -36,6 +37,10 @@ impl LocalServer {
     ) -> Result<Written, AttemptError> {
         if matches!(command, Command::Authored(_) | Command::Once(..)) {
             return Err(AttemptError::refused("only the leader adds an author or an ID to a command"));
+        }
+        let (expected_index, command) = command.split_index();
+        if expected_index.is_some() {
+            Edited::by(command).map_err(AttemptError::refused)?;
         }
         let is_secondary = permissions.is_secondary();
         if let Command::Acl(acl) = command
@@ -89,24 +94,36 @@ impl LocalServer {
                 needs_list: permissions.needs_list(),
                 hold_until,
             };
-            *login = validator.complete(login.clone(), invocation).await?;
+            let completed = validator.complete(login.clone(), invocation).await;
+            *login = completed.map_err(|failure| self.prefer_conflict(failure, command, expected_index))?;
         }
-        let (index, outcome) = self.write_as(id, author, proposed).await?;
+        let (index, outcome) = self.write_as(id, author, expected_index, proposed).await?;
         match token {
             Some(token) => Ok((index, change(command).filter(outcome, &token))),
             None => Ok((index, outcome)),
         }
     }
 
+    /// Replaces the refusal of a conditional command by its conflict, if it has one: the change of another writer may
+    /// be the reason why the command is invalid.
+    fn prefer_conflict(&self, failure: AttemptError, command: &Command, expected_index: Option<u64>) -> AttemptError {
+        let conflict = expected_index.and_then(|index| self.store().check_index(command, index).err());
+        match (failure, conflict) {
+            (AttemptError::Permanent(_), Some(conflict)) => AttemptError::refused(conflict),
+            (failure, _) => failure,
+        }
+    }
+
     /// Writes a command that needs no authorization. Fails unless this server leads.
     pub async fn write(&self, command: Command) -> Result<Written, AttemptError> {
-        self.write_as(None, None, command).await
+        self.write_as(None, None, None, command).await
     }
 
     pub(super) async fn write_as(
         &self,
         id: Option<WriteId>,
         author: Option<&TokenInfo>,
+        expected_index: Option<u64>,
         mut command: Command,
     ) -> Result<Written, AttemptError> {
         let now = clock::wall();
@@ -117,9 +134,10 @@ impl LocalServer {
             }
             other => other,
         };
+        let latency = self.latencies.of(&command);
+        command = command.if_index(expected_index);
         self.check_servers(command.format()).map_err(AttemptError::Permanent)?;
         let start = clock::now();
-        let latency = self.latencies.of(&command);
         let key = match &command {
             Command::Kv(KvCommand::Lock(fields)) => fields.key.clone(),
             _ => String::new(),

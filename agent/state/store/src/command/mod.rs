@@ -54,6 +54,9 @@ pub enum Command {
     /// A command that is executed once, however often it is in the log with this ID. Only the leader makes one.
     Once(WriteId, Box<Self>),
     Coordinate(Box<SetCoordinate>),
+    /// A command that is refused unless [its object](crate::check_and_set::Edited) has this modify index. With 0, the
+    /// object must not exist.
+    IfIndex(u64, Box<Self>),
 }
 
 /// Identifies a write through all its repetitions. It is in every entry of the log, so its fields have no names there.
@@ -94,7 +97,7 @@ impl From<WriteId> for (u64, u64) {
 /// 7. The IDs of writes, and their results. Any text as a check's status, and the coordinates of external nodes.
 ///    A changed instance raises the indexes of its checks and of the list of services. Ports outside 0 to 65535.
 ///    The empty maps of a node.
-/// 8. The trash.
+/// 8. The trash. Check-and-set for ACL objects and prepared queries.
 pub const FORMAT: u32 = 8;
 
 /// The format of the previous release, which every server of a running cluster reads. A stored state may have any
@@ -103,6 +106,9 @@ pub const FORMAT_MIN: u32 = 7;
 
 /// The format with the trash, which keeps the keys of recursive deletes.
 pub const TRASH_FORMAT: u32 = 8;
+
+/// The format with [`Command::IfIndex`].
+const CAS_FORMAT: u32 = 8;
 
 /// The format with the IDs of writes.
 pub(crate) const WRITE_ID_FORMAT: u32 = 7;
@@ -168,6 +174,7 @@ impl Command {
             Self::Authored(authored) => authored.command.format().max(HISTORY_FORMAT),
             Self::Once(_, command) => command.format().max(WRITE_ID_FORMAT),
             Self::Coordinate(_) => COORDINATE_FORMAT,
+            Self::IfIndex(_, command) => command.format().max(CAS_FORMAT),
         }
     }
 
@@ -175,10 +182,26 @@ impl Command {
         Self::Once(id, Box::new(self))
     }
 
-    /// The command as its caller gave it, without the ID and the author that the leader adds.
+    /// Makes the command conditional, if there is an index.
+    pub fn if_index(self, index: Option<u64>) -> Self {
+        match index {
+            Some(index) => Self::IfIndex(index, Box::new(self)),
+            None => self,
+        }
+    }
+
+    /// The reverse of [`Self::if_index`].
+    pub fn split_index(&self) -> (Option<u64>, &Self) {
+        match self {
+            Self::IfIndex(index, command) => (Some(*index), command),
+            other => (None, other),
+        }
+    }
+
+    /// The command without its condition, and without the ID and the author that the leader adds.
     pub fn bare(&self) -> &Self {
         match self {
-            Self::Once(_, command) => command.bare(),
+            Self::Once(_, command) | Self::IfIndex(_, command) => command.bare(),
             Self::Authored(authored) => authored.command.bare(),
             other => other,
         }

@@ -3,6 +3,7 @@
 mod acl;
 mod acl_formats;
 mod changed_objects;
+mod check_and_set;
 mod coordinates;
 mod digest;
 mod expansion;

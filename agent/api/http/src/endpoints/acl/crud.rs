@@ -83,7 +83,7 @@ pub(super) async fn save<W: Write>(
     define: impl FnOnce() -> Result<W, AclError>,
 ) -> Result<W::Reply, ErrorResponse> {
     require_write(request).await?;
-    Ok(request.backend.apply(define().map_err(|error| rejected(request, &error))?).await?)
+    Ok(request.edit(define().map_err(|error| rejected(request, &error))?).await?)
 }
 
 pub(super) fn rejected(request: &ApiRequest, reason: &dyn Display) -> Error {
@@ -124,7 +124,7 @@ pub(super) async fn read_by_id<C: Call>(
 }
 
 pub(super) async fn delete(request: &ApiRequest, command: AclCommand) -> Result<Response, ErrorResponse> {
-    request.backend.write(command.into()).await?;
+    request.write_edit(command.into()).await?;
     response::json(request, &true)
 }
 

@@ -5,7 +5,7 @@
 
 use shared_events::RaftPeer;
 
-use crate::requests::Error;
+use crate::requests::{EARLIER_VERSION, Error, NOT_SUPPORTED};
 
 /// Returns the error of a command of this `format` unless every other server reads it. `format_of` is the format that
 /// gossip has for a server ID.
@@ -31,12 +31,12 @@ pub(crate) fn check_servers(
         (true, false) => format!("start or remove {unknown}, whose version is unknown"),
         (false, false) => format!("upgrade {earlier}; start or remove {unknown}, whose version is unknown"),
     };
-    Err(Error::Refused(format!("not every server of this cluster supports this request: {step}")))
+    Err(Error::Refused(format!("{NOT_SUPPORTED}: {step}")))
 }
 
 /// The error of a request that the server named `server` does not understand.
 pub(crate) fn unsupported(server: &str) -> Error {
-    Error::Refused(format!("the server {server} runs an earlier version without support for this request: upgrade it"))
+    Error::Refused(format!("the server {server} {EARLIER_VERSION}"))
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@
 
 pub mod acl;
 pub mod catalog;
+pub mod check_and_set;
 pub mod kv;
 mod kv_history;
 pub mod login;
@@ -101,16 +102,22 @@ pub(crate) fn change(command: &Command) -> &dyn Change {
         Command::AssignClusterId(command) => command,
         Command::History(command) => &**command,
         Command::Coordinate(command) => &**command,
-        Command::Authored(_) | Command::Once(..) => change(command.bare()),
+        Command::Authored(_) | Command::Once(..) | Command::IfIndex(..) => change(command.bare()),
     }
 }
 
 impl Server<'_> {
-    pub(crate) async fn write(&self, change: &dyn Change) -> Result<Outcome, AttemptError> {
+    pub(crate) async fn write(&self, command: &Command) -> Result<Outcome, AttemptError> {
+        let change = change(command);
         if let Some(outcome) = change.known_outcome() {
             return Ok(outcome);
         }
-        match self.call(change.consul_call(self.caller).map_err(AttemptError::Permanent)?).await {
+        let call = change.consul_call(self.caller).map_err(AttemptError::Permanent)?;
+        let reply = match command {
+            Command::IfIndex(index, _) => self.call_if(*index, call).await,
+            _ => self.call(call).await,
+        };
+        match reply {
             Ok(body) => {
                 change.decode(&body).map_err(|reason| AttemptError::MaybeApplied(self.garbage(&reason).error().clone()))
             }
