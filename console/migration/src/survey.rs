@@ -7,7 +7,7 @@ use console_client::reach::{discovery, own_agent};
 use console_client::session::headless::Target;
 use console_rehearsal::succession::{self, Unfit};
 use console_ui::messages::effect::Discover;
-use console_ui::model::rollout::{PlanError, is_plain};
+use console_ui::model::rollout::PlanError;
 use futures_util::future::try_join_all;
 use serde_json::Value;
 use shared_api::address;
@@ -15,6 +15,7 @@ use shared_api::agent::AgentMember;
 use shared_api::operator::{RaftConfiguration, RaftServer};
 use shared_client::{Client, Settings};
 use shared_cluster::debug_config::DebugConfig;
+use shared_cluster::shell::is_plain;
 use shared_snapshot::trial::Trial;
 
 use crate::hosts::probe;

@@ -1,10 +1,9 @@
 //! The summary of a plan's effect, which the operator reads before confirming it.
 
+use shared_cluster::deletion::KeyLoss;
+
 use crate::object::{Kind, Name};
 use crate::{Action, Plan, Step};
-
-/// A plan that overwrites or deletes more objects than this must be confirmed by a typed name.
-const SMALL_LOSS_MAX: usize = 10;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Summary<'a> {
@@ -38,10 +37,7 @@ impl Summary<'_> {
     /// it: no undo restores a lock, or the links of tokens to a deleted object.
     pub fn is_grave(&self) -> bool {
         let deletes_document = self.rows.iter().any(|step| step.after.is_none() && step.name.kind != Kind::Key);
-        let lost = self.changed + self.deleted;
-        // A lock makes the plan grave only among several keys, because the operator cannot overlook the lock of a
-        // single key.
-        let has_lock_among_others = !self.locked.is_empty() && lost > 1;
-        lost > SMALL_LOSS_MAX || has_lock_among_others || deletes_document
+        let locked = self.locked.iter().map(|name| name.text.as_str()).collect();
+        KeyLoss { count: self.changed + self.deleted, locked }.is_grave() || deletes_document
     }
 }

@@ -116,6 +116,14 @@ pub struct QuorumImpact {
     pub leads: bool,
 }
 
+impl QuorumImpact {
+    /// Whether the change costs the quorum. Without a leader it may: the configuration cannot change then, and the
+    /// change in gossip cannot be undone.
+    pub fn is_fatal(&self, has_leader: bool) -> bool {
+        self.is_lost || !has_leader
+    }
+}
+
 /// Effect of removing a server, given by node name or Raft ID. `None` if it is not in the Raft configuration.
 pub fn leaving(servers: &[ServerRow], server: &str, forced: bool) -> Option<QuorumImpact> {
     leaving_all(servers, &[server.to_owned()], forced)

@@ -1,7 +1,6 @@
 //! Operations that change the cluster: the members to which they apply, and the confirmation that they need.
 
 use serde::{Deserialize, Serialize};
-use shared_events::MemberStatus;
 
 use super::impact::QuorumImpact;
 
@@ -92,17 +91,6 @@ impl OperationKind {
                 )
         )
     }
-
-    /// Whether the operation makes sense for a member with this status.
-    pub fn applies_to(self, status: MemberStatus) -> bool {
-        match self {
-            // Only a running agent can leave, or set its maintenance mode.
-            Self::Leave | Self::Maintain => matches!(status, MemberStatus::Alive | MemberStatus::Suspect),
-            Self::ForceLeave => matches!(status, MemberStatus::Failed | MemberStatus::Leaving),
-            Self::Prune => matches!(status, MemberStatus::Left | MemberStatus::Failed),
-            _ => true,
-        }
-    }
 }
 
 /// The input that unlocks an operation, weakest first.
@@ -143,14 +131,22 @@ impl Confirmation {
             return Self::Yes;
         }
         let is_server = kind == OperationKind::RemovePeer || target.impact.is_some() || target.is_server;
-        // Without a leader, the configuration cannot change and the gossip change cannot be undone.
-        let is_fatal = target.impact.is_some_and(|impact| impact.is_lost || !target.has_leader);
+        let is_fatal = target.impact.is_some_and(|impact| impact.is_fatal(target.has_leader));
         if is_fatal {
             Self::Words(LOSE_QUORUM.to_owned())
         } else if is_server {
             Self::Words(target.name.to_owned())
         } else {
             Self::Yes
+        }
+    }
+
+    /// Asks for `words` if the effect is severe, unless this confirmation has words already.
+    #[must_use]
+    pub fn or_words_if(self, is_severe: bool, words: &str) -> Self {
+        match self {
+            Self::Enter | Self::Yes if is_severe => Self::Words(words.to_owned()),
+            usual => usual,
         }
     }
 }

@@ -15,7 +15,6 @@ use shared_text::format;
 
 use crate::locks;
 use crate::mark::Mark;
-use crate::operation::Confirmation;
 use crate::wording::{NAMES_MAX, first_names, names};
 
 /// The part of an action that concerns one node, instance or session.
@@ -257,15 +256,6 @@ impl ServiceImpact {
         !is_known || !self.locks.is_empty() || self.services.iter().any(ServiceLoss::is_severe)
     }
 
-    /// The confirmation that the action needs. With a severe effect the operator must type `words`, unless `usual`
-    /// already demands typed words.
-    pub fn confirmation(&self, usual: Confirmation, words: &str) -> Confirmation {
-        match usual {
-            Confirmation::Enter | Confirmation::Yes if self.is_severe() => Confirmation::Words(words.to_owned()),
-            usual => usual,
-        }
-    }
-
     /// Describes the effect in at least one line, worst first. More than `named_max` services with a loss of one kind
     /// share a line.
     pub fn lines(&self, named_max: usize) -> Vec<(Mark, String)> {
@@ -405,13 +395,11 @@ mod tests {
 
     #[test]
     fn an_unknown_effect_is_not_called_safe() {
-        assert_eq!(ServiceImpact::default().confirmation(Confirmation::Yes, "a"), Confirmation::Yes);
+        assert!(!ServiceImpact::default().is_severe());
         for visibility in [Visibility::MayBeFiltered, Visibility::Filtered, Visibility::Unreadable("500".into())] {
             let impact = ServiceImpact { visibility, ..ServiceImpact::default() };
             assert!(matches!(impact.lines(3)[..], [(Mark::Unknown, _)]));
-            assert_eq!(impact.confirmation(Confirmation::Enter, "a"), Confirmation::Words("a".into()));
-            let stronger = Confirmation::Words("lose quorum".into());
-            assert_eq!(impact.confirmation(stronger.clone(), "a"), stronger);
+            assert!(impact.is_severe());
         }
     }
 

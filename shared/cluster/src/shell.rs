@@ -9,6 +9,13 @@ use crate::change_request::quoted;
 const AGENT_COMMANDS: [&str; 8] =
     ["force-leave", "join", "keyring", "leave", "maint", "members", "rtt", "services deregister"];
 
+/// Whether a name has only characters that are safe in a shell. Names come from gossip, and a command may hand them to
+/// another shell, as `ssh` does.
+pub fn is_plain(name: &str) -> bool {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+    name.len() <= 253 && name.starts_with(|c: char| c.is_ascii_alphanumeric()) && name.chars().all(is_allowed)
+}
+
 /// The recipient of a command.
 #[derive(Clone, Copy, Debug)]
 pub struct Shell<'a> {
@@ -61,6 +68,16 @@ mod tests {
             ("h:1?dc=ams1", "services deregister", None),
         ] {
             assert_eq!(Shell { program: "consul", address }.command(name, "x").as_deref(), expected, "{address}");
+        }
+    }
+
+    #[test]
+    fn only_plain_host_names_reach_a_command() {
+        for name in ["srv-1", "node2_201", "a.example.com", "10.0.0.1"] {
+            assert!(is_plain(name), "{name}");
+        }
+        for name in ["", "-oProxyCommand=x", ".", "a b", "a;b", "$(x)", "a\nb", "a@b", "a/b", "é"] {
+            assert!(!is_plain(name), "{name}");
         }
     }
 }

@@ -24,7 +24,7 @@ fn check(agent: &Agent, page: &str, fields: &str, effect: &str, words: &str) {
 }
 
 #[test]
-fn draining_the_last_instance_and_releasing_a_lock_ask_for_the_node() {
+fn draining_the_last_instance_and_releasing_a_lock_ask_for_a_name() {
     simulate!();
     let dir = scratch();
     let agent = start(&dir);
@@ -36,7 +36,7 @@ fn draining_the_last_instance_and_releasing_a_lock_ask_for_the_node() {
     ask(&agent, &format!("PUT /v1/kv/app/a?acquire={id}"), "");
     let released = "the lock app/a is released (held by job on one)";
     wait_for("GET /ui/dc1/nodes/one/leave", released);
-    check(&agent, &format!("sessions/{id}/end"), "", released, "one");
+    check(&agent, &format!("sessions/{id}/end"), "", released, "job");
     check(&agent, "nodes/one/maintenance", "reason=new+disk", "web loses its last healthy instance", "one");
     wait_for("GET /ui/dc1/nodes", "in maintenance: new disk");
 }

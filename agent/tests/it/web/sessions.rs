@@ -45,7 +45,7 @@ fn the_holder_of_a_lock_is_shown_until_its_session_is_ended() {
     // Without the typed confirmation, the form comes back and the session stays.
     assert!(agent.get(&format!("/v1/session/info/{job}")).body.contains("job"));
     browser.wait_for("the lock app/leader is released (held by job on one)");
-    browser.fill("#confirm", "one");
+    browser.fill("#confirm", "job");
     browser.click("main button");
     browser.wait_for("session ended: job");
     assert_eq!(agent.get(&format!("/v1/session/info/{job}")).json(), json!([]));

@@ -94,7 +94,7 @@ async fn try_run(
         }
         Job::EditToken { accessor, index, draft } => good(object::edit_token(&client, &accessor, index, &draft).await?),
         Job::DeleteObjects(kind, targets) => {
-            let steps = targets.iter().map(|it| (it.label.clone(), object::delete(&client, kind, &it.id)));
+            let steps = targets.iter().map(|it| (it.label.clone(), object::delete(&client, kind, it)));
             one_by_one(steps.collect()).await
         }
         Job::Datacenters { service } => {

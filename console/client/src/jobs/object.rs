@@ -3,6 +3,7 @@
 use console_plan::document::{Fields, ObjectType, secrets, text_of};
 use console_ui::messages::forecast::{Forecast, Version};
 use console_ui::messages::job::{NewSecret, ObjectWrite};
+use console_ui::messages::object::Named;
 use console_ui::messages::token_draft::TokenDraft;
 use console_ui::subjects::object::acl_object;
 use serde::Deserialize;
@@ -75,8 +76,8 @@ pub(super) async fn edit_token(
     }
 }
 
-pub(super) async fn delete(client: &Client, object: ObjectType, id: &str) -> Result<&'static str, JobError> {
-    objects::delete(client, object, id, None).await?;
+pub(super) async fn delete(client: &Client, object: ObjectType, target: &Named) -> Result<&'static str, JobError> {
+    objects::delete(client, object, &target.id, target.index).await?;
     Ok(match object {
         ObjectType::Session => t!("the session has ended"),
         ObjectType::Node => t!("removed from the catalog"),

@@ -1,7 +1,8 @@
 //! Reads, writes and deletes one object of any [`ObjectType`].
 //!
-//! Consul has check-and-set only for config entries and intentions. For other objects, a consistent read just before the write detects
-//! a conflicting change, unless that change happens between the two requests.
+//! Quorate's servers have check-and-set for ACL objects and prepared queries, and Consul's for config entries and
+//! intentions. Every write also follows a consistent read, which detects a conflicting change where the servers cannot,
+//! unless that change happens between the two requests.
 //!
 //! The editor and `console apply` both write through this module. A stored secret is hidden from the model, and put
 //! back into the document before a write.
@@ -11,7 +12,7 @@ mod intention;
 
 use std::time::Duration;
 
-use console_plan::document::{Fields, ObjectType, secrets};
+use console_plan::document::{Fields, ObjectType, secrets, text_of};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use serde_json::Value;
@@ -58,6 +59,12 @@ pub fn create<'a>(
             ObjectType::Instance => catalog::register_instance(client, document).await?,
             ObjectType::Intention => intention::change(client, None, Some(&document)).await?,
             ObjectType::ConfigEntry => client.put(object.path()).query("cas", 0).json_body(&document),
+            // The same request would replace an auth method with this name.
+            ObjectType::AuthMethod => {
+                let exists = || WriteError::Exists(object, text_of(&document, "Name").to_owned());
+                let created = send_if(object, 0, || client.put(object.path()).json_body(&document)).await;
+                return created.map_err(|error| if matches!(error, WriteError::Changed(_)) { exists() } else { error });
+            }
             ObjectType::Query => client.post(object.path()).json_body(&document),
             _ => client.put(object.path()).json_body(&document),
         };
@@ -81,7 +88,7 @@ pub fn replace<'a>(
             ObjectType::Instance => catalog::register_instance(client, document).await?,
             ObjectType::Intention => intention::change(client, stored.as_ref(), Some(&document)).await?,
             ObjectType::ConfigEntry => client.put(object.path()).query("cas", index).json_body(&document),
-            _ => client.put(&path(object, id)).json_body(&document),
+            _ => return send_if(object, index, || client.put(&path(object, id)).json_body(&document)).await,
         };
         send(object, request).await
     }
@@ -110,6 +117,9 @@ pub fn delete<'a>(
                 intention::change(client, intention::read(client, id).await?.as_ref(), None).await?
             }
             ObjectType::Session => client.put(&format!("/v1/session/destroy/{id}")),
+            _ if let Some(index) = index => {
+                return send_if(object, index, || client.delete(&path(object, id))).await.map(drop);
+            }
             _ => client.delete(&path(object, id)),
         };
         send(object, request).await.map(drop)
@@ -152,6 +162,16 @@ async fn prepare(
     let mut document = document.clone();
     secrets::restore(&mut document, stored.as_ref())?;
     Ok((document, stored))
+}
+
+/// Sends a write that applies only while the object has this index, if the servers can compare it. Consul's agents and
+/// those of 0.7.0 ignore the parameter. Ours answer 501 in front of such servers, and then get the plain request.
+async fn send_if<'a>(object: ObjectType, index: u64, request: impl Fn() -> Request<'a>) -> Result<Fields, WriteError> {
+    match send(object, request().query("cas", index)).await {
+        Err(WriteError::Request(Error::Status { code: 409, .. })) => Err(WriteError::Changed(object)),
+        Err(WriteError::Request(Error::Status { code: 501, .. })) => send(object, request()).await,
+        sent => sent,
+    }
 }
 
 async fn send(object: ObjectType, request: Request<'_>) -> Result<Fields, WriteError> {

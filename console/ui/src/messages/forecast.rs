@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use console_plan::document::{Fields, ObjectType};
 use shared_cluster::dependents::{AclObject, Dependents};
+use shared_cluster::node_change::NodeChange;
 use shared_cluster::service_impact::{Disruption, ServiceImpact};
 use shared_time::WallTime;
 
@@ -23,6 +24,11 @@ pub enum Change {
 }
 
 impl Change {
+    /// The disruption of a change of this node, if it has one.
+    pub(crate) fn of_node(change: &NodeChange, node: &str) -> Option<Self> {
+        change.disruption(node).map(|disruption| Self::Disrupt(vec![disruption]))
+    }
+
     pub(crate) fn loss_of(nodes: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self::Disrupt(nodes.into_iter().map(|node| Disruption::NodeLoss(node.into())).collect())
     }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use console_plan::journal::Journal;
 use console_plan::{Action, Step};
+use shared_cluster::deletion::KeyLoss;
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
 
@@ -73,7 +74,7 @@ pub struct Proposal {
     pub counts: Counts,
     /// The steps that the dialog lists: the first ones of each action.
     rows: Vec<Step>,
-    pub(crate) locked: Vec<String>,
+    locked: Vec<String>,
     is_grave: bool,
     pub notes: Vec<(Mark, String)>,
     pub restore: Option<HistoryRestore>,
@@ -129,6 +130,10 @@ impl Proposal {
     /// Whether the plan has all its steps. The servers cut the list of a very large restore.
     pub fn has_all_steps(&self) -> bool {
         self.counts.total() == self.journal.total()
+    }
+
+    pub(crate) fn loss(&self) -> KeyLoss<'_> {
+        KeyLoss { count: self.counts.lost(), locked: self.locked.iter().map(String::as_str).collect() }
     }
 
     pub(crate) fn is_grave(&self) -> bool {

@@ -2,6 +2,7 @@
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use shared_cluster::deletion::short_id;
 
 use super::KindId;
 
@@ -36,17 +37,14 @@ pub struct Named {
     pub label: String,
     /// The word that the operator types to confirm a severe change of this object.
     pub(crate) word: String,
+    /// The `ModifyIndex` of the row that the operator saw, if a deletion must apply to that version only.
+    pub index: Option<u64>,
 }
 
 impl Named {
     /// Creates a target. If the name is empty, the beginning of the ID stands in for it.
     pub(crate) fn new(id: &str, name: &str) -> Self {
         let name = if name.is_empty() { short_id(id) } else { name };
-        Self { id: id.to_owned(), label: name.to_owned(), word: name.to_owned() }
+        Self { id: id.to_owned(), label: name.to_owned(), word: name.to_owned(), index: None }
     }
-}
-
-/// The first group of a UUID, which is short enough to type.
-pub(crate) fn short_id(id: &str) -> &str {
-    id.split('-').next().unwrap_or(id)
 }

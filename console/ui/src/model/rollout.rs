@@ -2,6 +2,7 @@
 
 use shared_cluster::quorum::{Quorum, Verdict};
 use shared_cluster::server::ServerRow;
+use shared_cluster::shell::is_plain;
 use shared_cluster::wording::names;
 use shared_i18n::t;
 use shared_text::format;
@@ -112,13 +113,6 @@ pub enum PlanError {
     OutOfSight(String),
     #[error("{}", t!("this needs an agent of that datacenter: give its address with --addr"))]
     OtherDatacenter,
-}
-
-/// Whether a name has only characters that are safe in a shell. Names come from gossip, and a command may hand them to
-/// another shell, as `ssh` does.
-pub fn is_plain(name: &str) -> bool {
-    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
-    name.len() <= 253 && name.starts_with(|c: char| c.is_ascii_alphanumeric()) && name.chars().all(is_allowed)
 }
 
 fn host(row: &ServerRow) -> Option<String> {
@@ -353,19 +347,4 @@ pub fn version_without_transfer(model: &Model) -> Option<&str> {
     let version = &model.cluster.identity()?.version;
     let mut numbers = version.split('.').map(|part| part.parse::<u32>().ok());
     ((numbers.next()??, numbers.next()??) < TRANSFER_SINCE).then_some(version)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::is_plain;
-
-    #[test]
-    fn only_plain_host_names_reach_a_command() {
-        for name in ["srv-1", "node2_201", "a.example.com", "10.0.0.1"] {
-            assert!(is_plain(name), "{name}");
-        }
-        for name in ["", "-oProxyCommand=x", ".", "a b", "a;b", "$(x)", "a\nb", "a@b", "a/b", "é"] {
-            assert!(!is_plain(name), "{name}");
-        }
-    }
 }

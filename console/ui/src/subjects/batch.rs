@@ -118,7 +118,7 @@ impl<A: BatchPart> DialogAction for Batch<A> {
 
     fn stakes(&self, model: &Model) -> Stakes {
         let is_fatal =
-            joint_impact(&self.parts, model).is_some_and(|impact| impact.is_lost || !model.cluster.raft.has_leader());
+            joint_impact(&self.parts, model).is_some_and(|impact| impact.is_fatal(model.cluster.raft.has_leader()));
         if is_fatal {
             return Stakes::named(LOSE_QUORUM).grave_if(true);
         }

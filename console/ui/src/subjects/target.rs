@@ -1,5 +1,7 @@
 //! Targets of actions: the objects on the marked or selected rows, and whether an action applies to them.
 
+use shared_cluster::election::OutageDuration;
+use shared_cluster::node_change::{NodeFacts, member_obstacle};
 use shared_cluster::operation::OperationKind;
 use shared_cluster::server::ServerRow;
 use shared_events::{MemberStatus, Pool};
@@ -71,24 +73,29 @@ pub(crate) fn lan_members(model: &Model, kind: OperationKind) -> Result<Vec<Stri
 /// Fails unless the operation applies to this member.
 pub(crate) fn check_member(model: &Model, kind: OperationKind, name: &str) -> Result<(), Refusal> {
     let status = model.cluster.members.find(Pool::Lan, name).map(|member| member.state.status);
-    if status.is_some_and(|status| kind.applies_to(status)) {
-        return Ok(());
-    }
-    let name = name.to_owned();
-    Err(match (kind, status) {
-        (OperationKind::Maintain, None) => Refusal::NoAgentToMaintain(name),
-        (_, None) => Refusal::NotAMember(name),
-        (OperationKind::Maintain, Some(status)) => Refusal::CannotMaintain(name, status),
-        (OperationKind::ForceLeave, Some(MemberStatus::Left)) => Refusal::HasLeft(name),
-        (OperationKind::ForceLeave, Some(status)) => Refusal::CannotForceLeave(name, status),
-        (OperationKind::Prune, Some(status)) => Refusal::CannotPrune(name, status),
-        (_, Some(status)) => Refusal::CannotLeave(name, status),
-    })
+    member_obstacle(kind, name, status).map(Refusal::Node).map_or(Ok(()), Err)
 }
 
 /// Why an operation is unavailable for this member, if it is.
 pub(crate) fn unavailable_reason(model: &Model, kind: OperationKind, name: &str) -> Option<String> {
     check_member(model, kind, name).err().map(|refusal| refusal.to_string())
+}
+
+/// The facts from which a [`NodeChange`](shared_cluster::node_change::NodeChange) of this node is decided.
+pub(crate) fn facts<'m>(model: &'m Model, name: &'m str) -> NodeFacts<'m> {
+    let cluster = &model.cluster;
+    let member = cluster.members.find(Pool::Lan, name).map(|member| &member.state);
+    let last_outage_ms = match cluster.raft.election_outage() {
+        Some(OutageDuration::Millis(ms)) => Some(ms),
+        Some(OutageDuration::Unknown) | None => None,
+    };
+    let removes_dead = cluster.raft.autopilot_limits.map(|limits| limits.removes_dead);
+    NodeFacts { removes_dead, last_outage_ms, ..NodeFacts::new(name, member, &cluster.servers, &cluster.raft) }
+}
+
+/// Like [`facts`], for the server with this Raft ID. Its name may be unknown, or also that of another server.
+pub(crate) fn server_facts<'m>(model: &'m Model, name: &'m str, id: &str) -> NodeFacts<'m> {
+    NodeFacts { server: find_server(model, id), ..facts(model, name) }
 }
 
 /// A dialog title with the status of a member, such as `srv-3: failed 2m ago`.

@@ -99,7 +99,7 @@ pub(super) async fn page(request: PageRequest, node: Node, change: &'static Chan
             Some(service) if change.kind == OperationKind::Maintain => service,
             _ => &dialog.node.name,
         };
-        dialog.confirmation = impact.confirmation(dialog.confirmation, words);
+        dialog.confirmation = dialog.confirmation.or_words_if(impact.is_severe(), words);
         dialog.service_impact = Some(impact);
     }
     let mut notice = None;

@@ -7,6 +7,7 @@ use agent_store::query::{Check, NodeHealth};
 use agent_stream::snapshot::Key;
 use maud::Html;
 use shared_cluster::mark::Mark;
+use shared_cluster::node_change::member_obstacle;
 use shared_cluster::operation::OperationKind;
 use shared_cluster::server::ServerRow;
 use shared_cluster::wording;
@@ -75,7 +76,7 @@ pub(super) fn maintenance(checks: &[Arc<Check>]) -> Option<Html> {
 
 /// Whether the node is a gossip member whose status allows this kind of operation.
 pub(super) fn applies(node: &Node, kind: OperationKind) -> bool {
-    node.member.as_ref().is_some_and(|member| kind.applies_to(member.status))
+    member_obstacle(kind, &node.name, node.member.as_ref().map(|member| member.status)).is_none()
 }
 
 /// `Quorate 0.1.0` or `Consul 1.8.7`. Empty if the member is no agent.

@@ -9,6 +9,7 @@ use agent_store::query::Session;
 use agent_stream::Filter;
 use maud::{Html, html};
 use shared_cluster::change_request::ChangeRequest;
+use shared_cluster::deletion::session_words;
 use shared_cluster::locks::LockLog;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::Confirmation;
@@ -102,8 +103,8 @@ fn effect(session: &Session) -> &'static str {
 async fn end(request: PageRequest, session: Arc<Session>, locks: u32) -> PageResult {
     let id = session.fields.id;
     let impact = service_impact::of_session(&request, (&*session).into()).await;
-    // The words to type are the node's name, because the name of a session may be empty or long.
-    let confirmation = impact.confirmation(Confirmation::Yes, &session.fields.node);
+    let confirmation =
+        Confirmation::Yes.or_words_if(impact.is_severe(), session_words(&id.to_string(), &session.fields.name));
     let mut notice = None;
     if let Submission::Genuine(fields) = &request.submission {
         let outcome = if change::is_confirmed(&confirmation, fields.text("confirm")) {

@@ -2,10 +2,9 @@
 //! action's forecast decide which form the dialog asks for.
 
 use shared_api::catalog::Node;
-use shared_cluster::impact::QuorumImpact;
-use shared_cluster::operation::{self, LOSE_QUORUM, OperationKind, Target};
+use shared_cluster::node_change::{NodeChange, NodeFacts};
+use shared_cluster::operation::{self, LOSE_QUORUM};
 use shared_cluster::server::ServerRow;
-use shared_events::Pool;
 
 use super::{DialogAction, distinct_part};
 use crate::messages::forecast::Forecast;
@@ -86,11 +85,10 @@ impl Stakes {
         Self { is_grave, ..self }
     }
 
-    /// The stakes of removing a member, by the rule that the web UI follows too.
-    pub(crate) fn of_removal(model: &Model, kind: OperationKind, name: &str, impact: Option<&QuorumImpact>) -> Self {
-        let is_server = model.cluster.members.find(Pool::Lan, name).is_some_and(|member| member.is_server());
-        let target = Target { name, is_server, impact, has_leader: model.cluster.raft.has_leader() };
-        match operation::Confirmation::required(kind, target) {
+    /// The stakes of a change of one node, by the rule that the web UI follows too.
+    pub(crate) fn of_change(change: &NodeChange, node: &NodeFacts<'_>) -> Self {
+        let name = node.name;
+        match change.confirmation(node, false) {
             operation::Confirmation::Words(words) if words == LOSE_QUORUM => Self::named(words).grave_if(true),
             operation::Confirmation::Words(_) => Self::of_node(name).grave_if(true),
             operation::Confirmation::Enter | operation::Confirmation::Yes => Self::of_node(name),

@@ -1,9 +1,8 @@
 //! The reasons why an action cannot begin.
 
 use console_plan::document::ObjectType;
-use shared_events::MemberStatus;
+use shared_cluster::node_change::Obstacle;
 use shared_i18n::t;
-use shared_lists::rows::node::status_word;
 
 use crate::model::operation::PARTS_MAX;
 
@@ -22,20 +21,8 @@ pub(crate) enum Refusal {
     NoMember,
     #[error("{}", t!("this works in the LAN pool only: press tab"))]
     WanPool,
-    #[error("{}", t!("{name} is not a member", name = .0))]
-    NotAMember(String),
-    #[error("{}", t!("{name} is {word}: only a running agent can leave", name = .0, word = status_word(*.1)))]
-    CannotLeave(String, MemberStatus),
-    #[error("{}", t!("{name} has already left: P removes it from the list", name = .0))]
-    HasLeft(String),
-    #[error("{}", t!("{name} is {word}: force-leave is for failed members, use L", name = .0, word = status_word(*.1)))]
-    CannotForceLeave(String, MemberStatus),
-    #[error("{}", t!("{name} is {word}: only failed or left members can be pruned", name = .0, word = status_word(*.1)))]
-    CannotPrune(String, MemberStatus),
-    #[error("{}", t!("{node} is {word}: maintenance mode needs its running agent", node = .0, word = status_word(*.1)))]
-    CannotMaintain(String, MemberStatus),
-    #[error("{}", t!("{node} is not a member: it has no agent that can set maintenance mode", node = .0))]
-    NoAgentToMaintain(String),
+    #[error("{0}")]
+    Node(Obstacle),
     #[error("{}", t!("no node or service instance is selected"))]
     NoNode,
     #[error("{}", t!("no node or service instance is selected: press tab for the instances"))]
@@ -52,10 +39,6 @@ pub(crate) enum Refusal {
     ServiceOfServers,
     #[error("{}", t!("no server is selected"))]
     NoServer,
-    #[error("{}", t!("{name} is not in the Raft configuration: nothing to remove", name = .0))]
-    NotInRaft(String),
-    #[error("{}", t!("the Raft ID of {name} is unknown: the token needs operator:read", name = .0))]
-    RaftIdUnknown(String),
     #[error("{}", t!("there is no leader: nothing to transfer"))]
     NoLeader,
     #[error("{}", t!("there is no other voter to transfer to"))]

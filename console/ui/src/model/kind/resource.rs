@@ -51,7 +51,12 @@ pub(crate) trait Resource: Debug + Serialize + DeserializeOwned + Send + Sync + 
 
     /// The ID and the name by which a dialog that changes this object refers to it.
     fn named(&self) -> Named {
-        Named::new(self.id(), &self.detail().title)
+        Named { index: self.index(), ..Named::new(self.id(), &self.detail().title) }
+    }
+
+    /// The row's `ModifyIndex`, for the kinds whose deletion has check-and-set.
+    fn index(&self) -> Option<u64> {
+        None
     }
 
     fn mark(&self, _: &Model) -> Option<Mark> {

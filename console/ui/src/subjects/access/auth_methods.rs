@@ -51,6 +51,10 @@ impl Resource for AuthMethod {
         &self.name
     }
 
+    fn index(&self) -> Option<u64> {
+        Some(self.modify_index)
+    }
+
     fn detail(&self) -> Detail {
         let ttl = (self.max_token_ttl > 0).then(|| duration::format(duration::from_nanos(self.max_token_ttl)));
         let fields = vec![

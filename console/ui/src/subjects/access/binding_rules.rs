@@ -51,6 +51,10 @@ impl Resource for BindingRule {
         vec![self.id.clone(), self.auth_method.clone()]
     }
 
+    fn index(&self) -> Option<u64> {
+        Some(self.modify_index)
+    }
+
     fn detail(&self) -> Detail {
         let fields = vec![
             Field::new(t!("auth method"), &self.auth_method).linked(AUTH_METHODS.object(&self.auth_method)),

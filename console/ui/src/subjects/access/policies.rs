@@ -57,6 +57,10 @@ impl Resource for PolicyStub {
         &self.id
     }
 
+    fn index(&self) -> Option<u64> {
+        Some(self.modify_index)
+    }
+
     fn detail(&self) -> Detail {
         Detail::new(&self.name, vec![Field::new("ID", &self.id), Field::new(t!("description"), &self.description)])
     }

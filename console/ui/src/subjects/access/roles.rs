@@ -31,6 +31,7 @@ pub(super) struct RoleRow {
     description: String,
     #[serde(flatten)]
     grants: Grants,
+    modify_index: u64,
 }
 
 impl Resource for RoleRow {
@@ -57,6 +58,10 @@ impl Resource for RoleRow {
 
     fn id(&self) -> &str {
         &self.id
+    }
+
+    fn index(&self) -> Option<u64> {
+        Some(self.modify_index)
     }
 
     fn detail(&self) -> Detail {

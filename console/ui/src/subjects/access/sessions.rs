@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use console_plan::document::ObjectType;
 use shared_api::session::Session;
+use shared_cluster::deletion::{session_words, short_id};
 use shared_cluster::locks;
 use shared_i18n::t;
 use shared_lists::field::Row;
@@ -13,7 +14,7 @@ use shared_lists::rows::session::SessionRow;
 use super::locks::{Lock, keys_of};
 use crate::messages::KindId;
 use crate::messages::field::Field;
-use crate::messages::object::{Named, short_id};
+use crate::messages::object::Named;
 use crate::model::Model;
 use crate::model::kind::ObjectKind;
 use crate::model::kind::column::{Column, shared_column};
@@ -24,7 +25,6 @@ use crate::model::kind::resource::{self, Resource};
 use crate::model::kind::row_filter::Definition;
 use crate::model::kind::verb::ListVerb;
 use crate::model::kind::writable::Writable;
-use crate::model::rollout::is_plain;
 use crate::subjects::checks::kind::CHECKS;
 use crate::subjects::keys::kind::key_ref;
 use crate::subjects::members::kind::node_ref;
@@ -116,7 +116,7 @@ impl Resource for Session {
     }
 
     fn named(&self) -> Named {
-        let word = if is_plain(&self.name) { &self.name } else { short_id(&self.id) };
+        let word = session_words(&self.id, &self.name);
         Named { label: locks::holder(short_id(&self.id), &self.name, &self.node), ..Named::new(&self.id, word) }
     }
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use console_plan::document::ObjectType;
 use serde::{Deserialize, Serialize};
+use shared_cluster::deletion::short_id;
 use shared_i18n::t;
 use shared_lists::value::Value;
 use shared_time::WallTime;
@@ -13,7 +14,7 @@ use crate::messages::KindId;
 use crate::messages::field::Field;
 use crate::messages::json_request::JsonRequest;
 use crate::messages::list_response::ListResponse;
-use crate::messages::object::{Named, short_id};
+use crate::messages::object::Named;
 use crate::messages::token_draft::Grants;
 use crate::model::Model;
 use crate::model::kind::ObjectKind;
@@ -78,6 +79,10 @@ impl Resource for TokenRow {
         &self.accessor
     }
 
+    fn index(&self) -> Option<u64> {
+        Some(self.modify_index)
+    }
+
     fn detail(&self) -> Detail {
         let mut fields = vec![
             Field::new("accessor", &self.accessor),
@@ -97,7 +102,11 @@ impl Resource for TokenRow {
 
     fn named(&self) -> Named {
         let short = short_id(&self.accessor);
-        Named { label: format!("{short} {}", self.description), ..Named::new(&self.accessor, short) }
+        Named {
+            label: format!("{short} {}", self.description),
+            index: self.index(),
+            ..Named::new(&self.accessor, short)
+        }
     }
 
     fn copied(&self) -> Vec<String> {

@@ -28,6 +28,7 @@ struct QueryRow {
     id: String,
     name: String,
     service: ServiceQuery,
+    modify_index: u64,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -95,6 +96,10 @@ impl Resource for QueryRow {
 
     fn copied(&self) -> Vec<String> {
         vec![self.id.clone(), self.name.clone()]
+    }
+
+    fn index(&self) -> Option<u64> {
+        Some(self.modify_index)
     }
 
     fn detail(&self) -> Detail {

@@ -3,7 +3,6 @@
 use console_plan::object::Content;
 use console_plan::{Action, Step};
 use shared_cluster::mark::Mark;
-use shared_cluster::wording::names;
 use shared_i18n::t;
 use shared_lists::shown;
 use shared_text::format;
@@ -29,10 +28,7 @@ impl Proposal {
         let counts =
             t!("Keys to create: {created}, to overwrite: {updated}, to delete: {deleted}.", created, updated, deleted);
         let mut lines = vec![(if self.counts.lost() > 0 { Mark::Warning } else { Mark::Good }, counts)];
-        if !self.locked.is_empty() {
-            let keys = names(self.locked.iter().map(String::as_str));
-            lines.push((Mark::Failed, t!("Sessions have locked {keys}; undo cannot restore a lock.", keys)));
-        }
+        lines.extend(self.loss().warning());
         lines.extend(self.notes.iter().chain(&self.history_note).cloned());
         lines
     }

@@ -4,6 +4,7 @@
 
 use console_plan::document::ObjectType;
 use shared_api::acl::PolicyStub;
+use shared_cluster::deletion::short_id;
 use shared_cluster::dependents::AclObject;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::{OperationKind, Task};
@@ -14,7 +15,6 @@ use shared_i18n::t;
 use super::{check_acls_known, split_words};
 use crate::messages::forecast::Change;
 use crate::messages::job::{Job, ObjectWrite};
-use crate::messages::object::short_id;
 use crate::messages::token_draft::{Grants, TokenDraft};
 use crate::model::Model;
 use crate::model::actions::dialog_view::{Body, DialogView};

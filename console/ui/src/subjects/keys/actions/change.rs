@@ -26,8 +26,6 @@ use crate::subjects::target::selected_key;
 use crate::text::text_field::TextField;
 
 const NAME: Field = Field::Text("name");
-/// The longest name that is typed as a confirmation. For a longer one, the count of the keys is typed instead.
-const TYPED_BYTES_MAX: usize = 40;
 
 pub(crate) const DELETE: Definition = Definition {
     usage: |program, _| Some(format!("{program} kv delete KEY")),
@@ -261,11 +259,8 @@ impl DialogAction for ChangeKeys {
     }
 
     fn stakes(&self, _model: &Model) -> Stakes {
-        let count = self.proposal().map_or(0, |proposal| proposal.counts.lost());
-        let name = self.subject().trim_matches('/');
-        let is_easy = (1..=TYPED_BYTES_MAX).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_graphic());
-        let stakes = if is_easy { Stakes::named(name) } else { Stakes::named(count.to_string()) };
-        stakes.or_count(count)
+        let loss = self.proposal().map(|proposal| proposal.loss()).unwrap_or_default();
+        Stakes::named(loss.words(self.subject())).or_count(loss.count)
     }
 
     fn body(&self, view: &DialogView<'_>) -> Body {

@@ -1,9 +1,8 @@
 //! Marks a failed member as left.
 
-use shared_cluster::change_request::ChangeRequest;
-use shared_cluster::impact::{self, QuorumImpact};
+use shared_cluster::impact::QuorumImpact;
+use shared_cluster::node_change::NodeChange;
 use shared_cluster::operation::OperationKind;
-use shared_cluster::wording::consequences;
 use shared_i18n::t;
 
 use super::departure::Departure;
@@ -14,7 +13,7 @@ use crate::model::actions::{Definition, DialogAction, Marks, Opening, Plan, Refu
 use crate::model::dialog::Field;
 use crate::model::operation::Operation;
 use crate::subjects::batch::{self, BatchPart};
-use crate::subjects::target::{lan_members, member_status, unavailable_reason};
+use crate::subjects::target::{facts, lan_members, member_status};
 
 pub(crate) const DEFINITION: Definition = Definition {
     needs_local_agent: true,
@@ -58,15 +57,15 @@ impl DialogAction for ForceLeave {
     }
 
     fn blocked_reason(&self, model: &Model) -> Option<String> {
-        unavailable_reason(model, self.kind(), &self.node)
+        self.node_change().obstacle(&facts(model, self.subject())).map(|obstacle| obstacle.to_string())
     }
 
     fn stakes(&self, model: &Model) -> Stakes {
-        Stakes::of_removal(model, self.kind(), self.subject(), self.impact(model).as_ref())
+        Stakes::of_change(&self.node_change(), &facts(model, self.subject()))
     }
 
     fn change(&self, _model: &Model) -> Option<Change> {
-        Some(Change::loss_of([self.subject()]))
+        Change::of_node(&self.node_change(), self.subject())
     }
 
     fn body(&self, view: &DialogView<'_>) -> Body {
@@ -74,7 +73,7 @@ impl DialogAction for ForceLeave {
     }
 
     fn plan(&self, model: &Model) -> Option<Plan> {
-        Some(Plan::request(model, ChangeRequest::ForceLeave { node: self.node.clone(), prune: self.prune }))
+        Some(Plan::request(model, self.node_change().request(&facts(model, self.subject()))))
     }
 
     fn begin(&mut self, model: &mut Model) {
@@ -88,7 +87,7 @@ impl DialogAction for ForceLeave {
 
 impl BatchPart for ForceLeave {
     fn impact(&self, model: &Model) -> Option<QuorumImpact> {
-        impact::leaving(&model.cluster.servers, &self.node, true)
+        self.node_change().impact(&facts(model, self.subject()))
     }
 
     fn common_body(&self, view: &DialogView<'_>) -> Body {
@@ -101,12 +100,15 @@ impl BatchPart for ForceLeave {
 }
 
 impl ForceLeave {
+    fn node_change(&self) -> NodeChange {
+        NodeChange::ForceLeave { prune: self.prune }
+    }
+
     fn option_and_notes(&self, view: &DialogView<'_>) -> Body {
-        let has_leader = view.model().cluster.raft.leader_info().is_some();
         Body {
             effects: view.unless_blocked(Vec::new()),
             fields: view.checkbox(self.prune, t!("also prune: forget it now instead of listing it as left")),
-            evidence: view.sentences(&consequences::force_leave(has_leader)),
+            evidence: view.sentences(&self.node_change().sentences(&facts(view.model(), &self.node))),
             ..Body::default()
         }
     }

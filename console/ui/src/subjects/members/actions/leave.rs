@@ -1,10 +1,10 @@
 //! Makes a running agent leave the cluster and stop.
 
 use shared_cluster::change_request::ChangeRequest;
-use shared_cluster::impact::{self, QuorumImpact};
+use shared_cluster::impact::QuorumImpact;
 use shared_cluster::mark::Mark;
+use shared_cluster::node_change::NodeChange;
 use shared_cluster::operation::OperationKind;
-use shared_cluster::wording::consequences;
 use shared_i18n::t;
 
 use super::departure::Departure;
@@ -12,10 +12,10 @@ use crate::messages::forecast::Change;
 use crate::model::Model;
 use crate::model::actions::dialog_view::{Body, DialogView};
 use crate::model::actions::own_agent::OwnAgent;
-use crate::model::actions::{Confirmation, Definition, DialogAction, Marks, Opening, Plan, Refusal, Stakes, Title};
+use crate::model::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Stakes, Title};
 use crate::model::operation::Operation;
 use crate::subjects::batch::{self, BatchPart};
-use crate::subjects::target::{lan_members, unavailable_reason};
+use crate::subjects::target::{facts, lan_members};
 
 pub(crate) const DEFINITION: Definition = Definition {
     needs_local_agent: true,
@@ -57,24 +57,23 @@ impl DialogAction for Leave {
     }
 
     fn blocked_reason(&self, model: &Model) -> Option<String> {
-        unavailable_reason(model, self.kind(), self.agent.node())
+        NodeChange::Leave.obstacle(&facts(model, self.subject())).map(|obstacle| obstacle.to_string())
     }
 
     fn stakes(&self, model: &Model) -> Stakes {
-        Stakes::of_removal(model, self.kind(), self.subject(), self.impact(model).as_ref())
+        Stakes::of_change(&NodeChange::Leave, &facts(model, self.subject()))
     }
 
     fn change(&self, _model: &Model) -> Option<Change> {
-        Some(Change::loss_of([self.subject()]))
+        Change::of_node(&NodeChange::Leave, self.subject())
     }
 
     fn body(&self, view: &DialogView<'_>) -> Body {
         let model = view.model();
         let impact = self.impact(model);
-        let removes_dead = model.cluster.raft.autopilot_limits.map(|limits| limits.removes_dead);
         let own = Body {
             effects: view.unless_blocked(Vec::new()),
-            details: view.sentences(&consequences::leave(impact.is_some(), removes_dead)),
+            details: view.sentences(&NodeChange::Leave.sentences(&facts(model, self.subject()))),
             ..Body::default()
         };
         view.impact(self.subject(), self.kind(), impact.as_ref()).and(own)
@@ -99,7 +98,7 @@ impl DialogAction for Leave {
 
 impl BatchPart for Leave {
     fn impact(&self, model: &Model) -> Option<QuorumImpact> {
-        impact::leaving(&model.cluster.servers, self.agent.node(), false)
+        NodeChange::Leave.impact(&facts(model, self.subject()))
     }
 
     fn common_body(&self, view: &DialogView<'_>) -> Body {
@@ -110,6 +109,6 @@ impl BatchPart for Leave {
 
 impl Leave {
     fn request(&self, model: &Model) -> ChangeRequest {
-        ChangeRequest::Leave { lose_quorum: Confirmation::of(model, self).loses_quorum() }
+        NodeChange::Leave.request(&facts(model, self.subject()))
     }
 }

@@ -2,9 +2,9 @@
 
 use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::mark::Mark;
+use shared_cluster::node_change::{Instance, Maintenance, NodeChange};
 use shared_cluster::operation::OperationKind;
-use shared_cluster::service_impact::Disruption;
-use shared_cluster::wording::consequences::{self, marked};
+use shared_cluster::wording::consequences::marked;
 use shared_i18n::t;
 use shared_text::format;
 
@@ -19,7 +19,7 @@ use crate::model::kind::object::ServiceInstance;
 use crate::model::operation::Operation;
 use crate::subjects::batch::{self, BatchPart};
 use crate::subjects::services::kind::SERVICES;
-use crate::subjects::target;
+use crate::subjects::target::{self, facts};
 use crate::text::text_field::TextField;
 
 pub(crate) const DEFINITION: Definition = Definition {
@@ -119,32 +119,21 @@ impl DialogAction for Maintain {
     }
 
     fn blocked_reason(&self, model: &Model) -> Option<String> {
-        let what = self.scope().map_or(self.subject(), |service| &service.name);
-        match (self.enables, self.is_on(model)) {
-            (true, true) => Some(t!("{what} is already in maintenance", what)),
-            (false, false) => Some(t!("{what} is no longer in maintenance", what)),
-            _ => None,
-        }
+        self.node_change(model).obstacle(&facts(model, self.subject())).map(|obstacle| obstacle.to_string())
     }
 
-    fn change(&self, _model: &Model) -> Option<Change> {
-        let node = self.agent.node().to_owned();
-        let disruption = match self.scope() {
-            Some(service) => Disruption::InstanceMaintenance { node, id: service.id.clone() },
-            None => Disruption::NodeMaintenance(node),
-        };
-        self.enables.then(|| Change::Disrupt(vec![disruption]))
+    fn change(&self, model: &Model) -> Option<Change> {
+        Change::of_node(&self.node_change(model), self.subject())
     }
 
-    fn stakes(&self, _model: &Model) -> Stakes {
-        Stakes::of_node(self.subject())
+    fn stakes(&self, model: &Model) -> Stakes {
+        Stakes::of_change(&self.node_change(model), &facts(model, self.subject()))
     }
 
     fn body(&self, view: &DialogView<'_>) -> Body {
-        let node = self.agent.node();
+        let model = view.model();
         let mut body = Body { fields: self.scope_choice(view), ..Body::default() };
-        let service = self.scope().map(|service| service.name.as_str());
-        let notes = consequences::maintenance(node, service, self.enables);
+        let notes = self.node_change(model).sentences(&facts(model, self.subject()));
         if self.enables {
             body.fields.push(view.field(t!("reason"), &self.reason, Field::Remark));
             body.details = view.sentences(&notes);
@@ -155,11 +144,11 @@ impl DialogAction for Maintain {
     }
 
     fn command(&self, model: &Model) -> Option<String> {
-        self.agent.command(model, |shell| self.request().shell(shell))
+        self.agent.command(model, |shell| self.request(model).shell(shell))
     }
 
     fn plan(&self, model: &Model) -> Option<Plan> {
-        self.agent.plan(model, vec![self.request()])
+        self.agent.plan(model, vec![self.request(model)])
     }
 
     /// Ends when the maintenance check appears in the catalog or disappears from it.
@@ -232,8 +221,16 @@ impl Maintain {
         self.scope().map(label).map_or(node.to_owned(), |service| t!("{service} on {node}", service, node))
     }
 
-    fn request(&self) -> ChangeRequest {
-        let service = self.scope().map(|service| service.id.clone());
-        ChangeRequest::Maintain { service, enable: self.enables, reason: self.reason.value().to_owned() }
+    fn node_change(&self, model: &Model) -> NodeChange {
+        NodeChange::Maintain(Maintenance {
+            instance: self.scope().map(|it| Instance { id: it.id.clone(), service: it.name.clone() }),
+            is_on: self.is_on(model),
+            enables: self.enables,
+            reason: self.reason.value().to_owned(),
+        })
+    }
+
+    fn request(&self, model: &Model) -> ChangeRequest {
+        self.node_change(model).request(&facts(model, self.subject()))
     }
 }

@@ -1,9 +1,8 @@
 //! Removes a left or failed member from the list.
 
-use shared_cluster::change_request::ChangeRequest;
-use shared_cluster::impact::{self, QuorumImpact};
+use shared_cluster::impact::QuorumImpact;
+use shared_cluster::node_change::NodeChange;
 use shared_cluster::operation::OperationKind;
-use shared_cluster::wording::consequences;
 use shared_i18n::t;
 
 use super::departure::Departure;
@@ -13,7 +12,7 @@ use crate::model::actions::dialog_view::{Body, DialogView};
 use crate::model::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Stakes, Title};
 use crate::model::operation::Operation;
 use crate::subjects::batch::{self, BatchPart};
-use crate::subjects::target::{lan_members, member_status, unavailable_reason};
+use crate::subjects::target::{facts, lan_members, member_status};
 
 pub(crate) const DEFINITION: Definition = Definition {
     needs_local_agent: true,
@@ -50,15 +49,15 @@ impl DialogAction for Prune {
     }
 
     fn blocked_reason(&self, model: &Model) -> Option<String> {
-        unavailable_reason(model, self.kind(), &self.node)
+        NodeChange::Prune.obstacle(&facts(model, self.subject())).map(|obstacle| obstacle.to_string())
     }
 
     fn stakes(&self, model: &Model) -> Stakes {
-        Stakes::of_removal(model, self.kind(), self.subject(), self.impact(model).as_ref())
+        Stakes::of_change(&NodeChange::Prune, &facts(model, self.subject()))
     }
 
     fn change(&self, _model: &Model) -> Option<Change> {
-        Some(Change::loss_of([self.subject()]))
+        Change::of_node(&NodeChange::Prune, self.subject())
     }
 
     fn body(&self, view: &DialogView<'_>) -> Body {
@@ -67,7 +66,7 @@ impl DialogAction for Prune {
     }
 
     fn plan(&self, model: &Model) -> Option<Plan> {
-        Some(Plan::request(model, ChangeRequest::ForceLeave { node: self.node.clone(), prune: true }))
+        Some(Plan::request(model, NodeChange::Prune.request(&facts(model, self.subject()))))
     }
 
     fn begin(&mut self, model: &mut Model) {
@@ -81,7 +80,7 @@ impl DialogAction for Prune {
 
 impl BatchPart for Prune {
     fn impact(&self, model: &Model) -> Option<QuorumImpact> {
-        impact::leaving(&model.cluster.servers, &self.node, true)
+        NodeChange::Prune.impact(&facts(model, self.subject()))
     }
 
     fn common_body(&self, view: &DialogView<'_>) -> Body {
@@ -90,6 +89,5 @@ impl BatchPart for Prune {
 }
 
 fn notes(view: &DialogView<'_>, node: &str) -> Body {
-    let has_leader = view.model().cluster.raft.leader_info().is_some();
-    Body { effects: view.unless_blocked(consequences::prune(node, has_leader)), ..Body::default() }
+    Body { effects: view.unless_blocked(NodeChange::Prune.sentences(&facts(view.model(), node))), ..Body::default() }
 }

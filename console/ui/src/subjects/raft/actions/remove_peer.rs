@@ -1,11 +1,9 @@
 //! Removes a server from the Raft configuration.
 
-use shared_cluster::change_request::ChangeRequest;
-use shared_cluster::impact::{self, QuorumImpact};
 use shared_cluster::mark::Mark;
+use shared_cluster::node_change::{NodeChange, NodeFacts};
 use shared_cluster::operation::OperationKind;
 use shared_cluster::quorum::Quorum;
-use shared_cluster::wording::consequences;
 use shared_events::{MemberStatus, Pool};
 use shared_i18n::t;
 use shared_text::format;
@@ -17,7 +15,7 @@ use crate::model::actions::dialog_view::{Body, DialogView};
 use crate::model::actions::progress::{FOLLOW_US, asked};
 use crate::model::actions::{Definition, DialogAction, Opening, Plan, Refusal, Stakes, Title};
 use crate::model::operation::Operation;
-use crate::subjects::target::{find_server, member_status, selected_server};
+use crate::subjects::target::{find_server, member_status, selected_server, server_facts};
 
 /// How long a removed server is watched for its return. A leader adds a running server again after at most a minute.
 const RETURN_US: u64 = 75_000_000;
@@ -37,12 +35,11 @@ pub struct RemovePeer {
 }
 
 fn open(model: &Model) -> Result<Opening, Refusal> {
-    match selected_server(model) {
-        None => Err(Refusal::NoServer),
-        Some(row) if !row.in_raft => Err(Refusal::NotInRaft(row.name().to_owned())),
-        // Without access to the Raft configuration, the address stands in for the ID, which a removal needs.
-        Some(row) if row.id == row.address => Err(Refusal::RaftIdUnknown(row.name().to_owned())),
-        Some(row) => Ok(RemovePeer { name: row.name().to_owned(), raft_id: row.id.clone(), removed_at: None }.into()),
+    let row = selected_server(model).ok_or(Refusal::NoServer)?;
+    let action = RemovePeer { name: row.name().to_owned(), raft_id: row.id.clone(), removed_at: None };
+    match NodeChange::RemovePeer.obstacle(&action.facts(model)) {
+        Some(obstacle) => Err(Refusal::Node(obstacle)),
+        None => Ok(action.into()),
     }
 }
 
@@ -64,24 +61,22 @@ impl DialogAction for RemovePeer {
     }
 
     fn blocked_reason(&self, model: &Model) -> Option<String> {
-        let is_gone = find_server(model, &self.raft_id).is_none();
-        is_gone.then(|| t!("{name} is no longer in the Raft configuration", name = self.name))
+        NodeChange::RemovePeer.obstacle(&self.facts(model)).map(|obstacle| obstacle.to_string())
     }
 
     fn stakes(&self, model: &Model) -> Stakes {
-        Stakes::of_removal(model, self.kind(), self.subject(), self.impact(model).as_ref())
+        Stakes::of_change(&NodeChange::RemovePeer, &self.facts(model))
     }
 
     fn body(&self, view: &DialogView<'_>) -> Body {
-        let model = view.model();
-        let up = find_server(model, &self.raft_id).and_then(|row| row.up);
-        let has_leader = model.cluster.raft.leader_info().is_some();
-        let effects = view.unless_blocked(consequences::remove_peer(&self.name, up, has_leader));
-        view.impact(self.subject(), self.kind(), self.impact(model).as_ref()).and(Body { effects, ..Body::default() })
+        let node = self.facts(view.model());
+        let effects = view.unless_blocked(NodeChange::RemovePeer.sentences(&node));
+        let impact = NodeChange::RemovePeer.impact(&node);
+        view.impact(self.subject(), self.kind(), impact.as_ref()).and(Body { effects, ..Body::default() })
     }
 
     fn plan(&self, model: &Model) -> Option<Plan> {
-        Some(Plan::request(model, ChangeRequest::RemovePeer { id: self.raft_id.clone() }))
+        Some(Plan::request(model, NodeChange::RemovePeer.request(&self.facts(model))))
     }
 
     /// Ends the operation when the server is gone from the Raft configuration. If its agent is still running, the
@@ -137,7 +132,7 @@ impl DialogAction for RemovePeer {
 }
 
 impl RemovePeer {
-    fn impact(&self, model: &Model) -> Option<QuorumImpact> {
-        impact::leaving(&model.cluster.servers, &self.raft_id, true)
+    fn facts<'m>(&'m self, model: &'m Model) -> NodeFacts<'m> {
+        server_facts(model, &self.name, &self.raft_id)
     }
 }

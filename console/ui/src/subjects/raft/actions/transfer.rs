@@ -1,14 +1,12 @@
 //! Transfers the leadership to another voter.
 
-use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::election::{Election, OutageDuration, Outcome};
 use shared_cluster::mark::Mark;
+use shared_cluster::node_change::{NodeChange, NodeFacts};
 use shared_cluster::operation::OperationKind;
-use shared_cluster::server::{ServerRole, ServerRow};
-use shared_cluster::wording::consequences::{self, marked};
-use shared_events::Pool;
+use shared_cluster::server::ServerRow;
+use shared_cluster::wording::consequences::marked;
 use shared_i18n::t;
-use shared_lists::rows::node::status_word;
 use shared_text::format;
 
 use crate::messages::Screen;
@@ -19,7 +17,7 @@ use crate::model::actions::{Definition, DialogAction, Opening, Plan, Refusal, Ti
 use crate::model::dialog::Field;
 use crate::model::operation::Operation;
 use crate::model::rollout::version_without_transfer;
-use crate::subjects::target::{find_server, selected_server};
+use crate::subjects::target::{facts, find_server, selected_server, server_facts};
 
 /// Time within which even a polled agent reports a new leader.
 const TRANSFER_US: u64 = 15_000_000;
@@ -100,36 +98,14 @@ impl DialogAction for Transfer {
     }
 
     fn blocked_reason(&self, model: &Model) -> Option<String> {
-        if model.cluster.raft.leader_info().is_none() {
-            return Some(t!("there is no leader: wait for the election").to_owned());
-        }
-        if !model.cluster.raft.has_leader() {
-            return Some(t!("the leader has no quorum: it cannot transfer the leadership").to_owned());
-        }
-        let target = self.target.as_deref()?;
-        let Some(row) = find_server(model, target) else {
-            return Some(t!("the new leader is no longer in the Raft configuration").to_owned());
-        };
-        let name = row.name();
-        if row.role == ServerRole::Leader {
-            return Some(t!("{name} leads already", name));
-        }
-        if row.vote != Some(true) {
-            return Some(t!("{name} has no vote", name));
-        }
-        let member = model.cluster.members.find(Pool::Lan, &row.node);
-        let word = member.map_or("down", |member| status_word(member.state.status));
-        (row.up == Some(false)).then(|| t!("{name} is {word}: it cannot lead", name, word))
+        let (change, node) = self.node_change(model);
+        change.obstacle(&node).map(|obstacle| obstacle.to_string())
     }
 
     fn body(&self, view: &DialogView<'_>) -> Body {
         let model = view.model();
-        let last_outage = match model.cluster.raft.election_outage() {
-            Some(OutageDuration::Millis(ms)) => Some(ms),
-            Some(OutageDuration::Unknown) | None => None,
-        };
-        let mut effects = vec![consequences::transfer(last_outage)];
-        effects.extend(consequences::successor(self.target.as_deref().and_then(|id| find_server(model, id))));
+        let (change, node) = self.node_change(model);
+        let mut effects = change.sentences(&node);
         if let Some(version) = version_without_transfer(model) {
             let text = t!("Consul {version} cannot transfer the leadership: that needs 1.15 or later", version);
             effects.push(marked(Mark::Warning, text));
@@ -140,7 +116,8 @@ impl DialogAction for Transfer {
     }
 
     fn plan(&self, model: &Model) -> Option<Plan> {
-        Some(Plan::request(model, ChangeRequest::Transfer { to: self.target.clone() }))
+        let (change, node) = self.node_change(model);
+        Some(Plan::request(model, change.request(&node)))
     }
 
     fn begin(&mut self, model: &mut Model) {
@@ -193,6 +170,14 @@ impl DialogAction for Transfer {
         } else if now.micros_since(operation.started) > FOLLOW_US {
             operation.end(now, Mark::Warning, t!("no response, and {name} still leads", name));
         }
+    }
+}
+
+impl Transfer {
+    fn node_change<'m>(&'m self, model: &'m Model) -> (NodeChange, NodeFacts<'m>) {
+        let Some(id) = &self.target else { return (NodeChange::TransferToAny, facts(model, &self.from)) };
+        let name = find_server(model, id).map_or(id.as_str(), ServerRow::name);
+        (NodeChange::Transfer, server_facts(model, name, id))
     }
 }
 
