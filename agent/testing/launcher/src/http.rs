@@ -123,9 +123,13 @@ pub struct Stream {
 
 impl Stream {
     pub fn open(address: &str, path: &str, last_event_id: Option<&str>) -> std::io::Result<(Answer, Self)> {
-        let mut stream = connect(address, Duration::from_secs(20))?;
         let resume = last_event_id.map(|id| format!("Last-Event-ID: {id}\r\n")).unwrap_or_default();
-        send(&mut stream, &format!("GET {path}"), &resume, "")?;
+        Self::open_with(address, path, &resume)
+    }
+
+    pub(crate) fn open_with(address: &str, path: &str, headers: &str) -> std::io::Result<(Answer, Self)> {
+        let mut stream = connect(address, Duration::from_secs(20))?;
+        send(&mut stream, &format!("GET {path}"), headers, "")?;
         let mut reader = BufReader::new(stream);
         let answer = head(&mut reader)?;
         Ok((answer, Self { reader, buffer: String::new() }))
@@ -154,7 +158,7 @@ impl Stream {
     }
 
     /// Returns the next event or comment, or none at the end of the stream.
-    fn next_frame(&mut self) -> Option<String> {
+    pub(crate) fn next_frame(&mut self) -> Option<String> {
         loop {
             if let Some((frame, rest)) = self.buffer.split_once("\n\n") {
                 let frame = frame.to_owned();

@@ -12,6 +12,7 @@ mod lan;
 mod process;
 mod production;
 mod timers;
+pub mod web;
 
 pub use self::agent::{Agent, Ended, leader_among, own_address, scratch};
 pub use self::cluster::Cluster;

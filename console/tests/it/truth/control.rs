@@ -2,14 +2,14 @@
 
 use super::compare::compare;
 use super::compare::findings::{Findings, Kind};
-use super::lists::Row;
+use super::lists::{Row, Surface};
 use super::model::Truth;
 use super::observe::filters::Trial;
 use super::observe::{Observations, Statement, Table};
 
 type Falsification = (Kind, fn(&mut Observations));
 
-const FALSIFICATIONS: [Falsification; 19] = [
+const FALSIFICATIONS: [Falsification; 25] = [
     (Kind::VerbFails, |seen| seen.impacts[0].services.code = Some(1)),
     (Kind::MissingRow, |seen| drop(members(seen).rows.pop())),
     (Kind::InventedRow, |seen| set(&mut members(seen).rows[0], "node", "ghost")),
@@ -42,6 +42,13 @@ const FALSIFICATIONS: [Falsification; 19] = [
         seen.statements.push(Statement { place: "doctor", subject: "srv-1".to_owned(), text, is_warning: false });
     }),
     (Kind::MissingStatement, |seen| seen.statements.clear()),
+    // The pages.
+    (Kind::WrongCell, |seen| set(&mut page_of_services(seen)[0], "state", "passing")),
+    (Kind::WrongOrder, |seen| page_of_services(seen).reverse()),
+    (Kind::WrongCount, |seen| seen.pages.visits.values_mut().for_each(|it| it.problems.clear())),
+    (Kind::WrongCount, |seen| seen.pages.visits.values_mut().for_each(|it| it.has_next = false)),
+    (Kind::MissingRow, |seen| drop(seen.pages.details[0].1.pop())),
+    (Kind::DeadLink, |seen| seen.pages.visits.values_mut().for_each(|it| it.status = 404)),
 ];
 
 /// Returns the kinds that the judge overlooks.
@@ -64,6 +71,11 @@ pub(super) fn overlooked(truth: &Truth, seen: &Observations) -> Vec<Kind> {
 fn members(seen: &mut Observations) -> &mut Table {
     let mut listings = seen.lists.iter_mut().flat_map(|(listings, _)| listings);
     &mut listings.find(|it| it.view.list.name == "members").expect("the members").table
+}
+
+fn page_of_services(seen: &mut Observations) -> &mut Vec<Row> {
+    let mut listings = seen.lists[0].0.iter_mut();
+    &mut listings.find(|it| matches!(it.view.surface, Surface::Page(_))).expect("a page").table.rows
 }
 
 fn events(seen: &mut Observations) -> &mut Vec<Row> {

@@ -10,11 +10,13 @@ use rand::{RngExt, SeedableRng};
 
 use super::scenario::Status::{Critical, Passing, Warning};
 use super::scenario::{
-    AUTHORS, CLIENTS, Check, HIDDEN, Instance, Node, Object, Reader, STEADY_CLIENT, Scenario, Status, Step,
+    AUTHORS, CLIENTS, Check, FULL_FOLDER, HIDDEN, Instance, Node, Object, Reader, STEADY_CLIENT, Scenario, Status, Step,
 };
 
 /// The services that the history changes.
 pub(super) const EVENTFUL: [&str; 6] = ["checkout", "twins", "ledger", "mailer", "newborn", "roamer"];
+/// The other services whose pages are read: with odd names, with many instances, and with a hidden one.
+pub(super) const PECULIAR: [&str; 4] = [ODD_SERVICES[3], ODD_SERVICES[7], "search", "spread"];
 
 const ODD_SERVICES: [&str; 10] = [
     "web",
@@ -44,6 +46,7 @@ const ODD_KEYS: [&str; 11] = [
 ];
 const ODD_SESSIONS: [&str; 4] = ["leader election", "cron=nightly", "锁", "worker"];
 const TAGS: [&str; 6] = ["!canary", "blue", "traefik.enable=true", "urlprefix-/api", "v1.2", "größe"];
+const FULL_FOLDER_KEYS: usize = 103;
 const SERVICES_PER_NODE: usize = 25;
 
 pub(super) fn draw(seed: u64, services: usize, server_counts: &[usize]) -> Scenario {
@@ -118,6 +121,8 @@ impl Draft {
     }
 
     fn keys_and_access(&mut self) {
+        let keys = (0..FULL_FOLDER_KEYS).map(|number| format!("{FULL_FOLDER}{number}")).collect();
+        self.later.push(Step::Write { keys, author: AUTHORS[0], value: "" });
         self.later.push(write(&ODD_KEYS, AUTHORS[0], "1"));
         for (number, session) in ODD_SESSIONS.into_iter().enumerate() {
             let node = *[STEADY_CLIENT, ODD_NODES[0], ODD_NODES[1]].choose(&mut self.rng).expect("a node");

@@ -3,15 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use super::draw::EVENTFUL;
-use super::model::Truth;
-use super::scenario::{Instance, Object, Status};
+use super::draw::{EVENTFUL, PECULIAR};
+use super::model::{Session, Truth};
+use super::scenario::{FULL_FOLDER, Instance, Object, Status};
 
 /// The texts of a row, by the names of their columns.
 pub(super) type Row = BTreeMap<String, String>;
 
 /// The glyph before a row, as a column.
 pub(super) const MARK: &str = "mark";
+/// The numbers of checks or instances by status, as a column: `1 critical 2 passing`.
+pub(super) const COUNTS: &str = "counts";
+/// The column of a true row that orders a page. The smallest comes first.
+pub(super) const URGENCY: &str = "urgency";
 /// The columns that have several texts, with blanks between them.
 pub(super) const PLURAL: [&str; 3] = ["tags", "meta", "locks"];
 
@@ -30,6 +34,10 @@ pub(super) struct List {
     pub(super) columns: &'static [&'static str],
     /// The path of its page in the web UI.
     page: Option<&'static str>,
+    /// The titles of the columns of its page, each with its name in a row.
+    pub(super) headers: &'static [(&'static str, &'static str)],
+    /// The statuses that the title of its page counts.
+    pub(super) counted: &'static [&'static str],
     /// The counts around its pane: each is a phrase with `#` for the number, and the status of the counted rows.
     pub(super) counts: &'static [(&'static str, Option<&'static str>)],
     /// The statuses for which its verb exits with 2.
@@ -47,18 +55,28 @@ const LIST: List = List {
     title: None,
     columns: &[],
     page: None,
+    headers: &[],
+    counted: &[],
     counts: &[],
     failures: &[],
     needs_acl_read: false,
 };
 
-pub(super) static LISTS: [List; 16] = [
+pub(super) static LISTS: [List; 18] = [
     List {
         name: "services",
         key: &["service"],
         rows: services,
         title: Some("Services"),
         page: Some("services"),
+        headers: &[
+            ("SERVICE", "service"),
+            ("STATUS", "state"),
+            ("INSTANCES", "instances"),
+            ("HEALTH", COUNTS),
+            ("TAGS", "tags"),
+        ],
+        counted: &["critical", "warning", "passing"],
         counts: &[("Services #", None)],
         failures: &["warning", "critical"],
         ..LIST
@@ -68,6 +86,8 @@ pub(super) static LISTS: [List; 16] = [
         key: &["node", "id"],
         rows: instances,
         title: Some("All instances"),
+        headers: &[("NODE", "node"), ("ADDRESS", "address"), ("STATUS", "status")],
+        counted: &["critical", "warning", "passing"],
         counts: &[("All instances #", None)],
         ..LIST
     },
@@ -97,16 +117,43 @@ pub(super) static LISTS: [List; 16] = [
         rows: nodes,
         title: Some("Catalog nodes"),
         page: Some("nodes"),
+        headers: &[("NODE", "node"), ("ADDRESS", "address")],
         counts: &[("Catalog nodes #", None)],
         ..LIST
     },
     List {
+        name: "nodes",
+        key: &["node"],
+        rows: nodes_and_members,
+        has_verb: false,
+        page: Some("nodes"),
+        headers: &[
+            ("NODE", "node"),
+            ("STATUS", "state"),
+            ("TYPE", "type"),
+            ("ADDRESS", "address"),
+            ("SERVICES", "services"),
+            ("CHECKS", COUNTS),
+        ],
+        counted: &["failed", "left"],
+        ..LIST
+    },
+    List {
         name: "keys",
-        rows: keys,
+        rows: |truth| keys(truth, ""),
         has_verb: false,
         title: Some("/"),
         page: Some("kv/"),
+        headers: &[("KEY", "name")],
         counts: &[("/ #", None)],
+        ..LIST
+    },
+    List {
+        name: "a full folder",
+        rows: |truth| keys(truth, FULL_FOLDER),
+        has_verb: false,
+        page: Some("kv/bulk/"),
+        headers: &[("KEY", "name")],
         ..LIST
     },
     List {
@@ -115,6 +162,7 @@ pub(super) static LISTS: [List; 16] = [
         rows: sessions,
         title: Some("Sessions"),
         page: Some("sessions"),
+        headers: &[("SESSION", "name"), ("NODE", "node"), ("LOCKS", "lock count"), ("ID", "id")],
         counts: &[("and locks #", None)],
         ..LIST
     },
@@ -125,6 +173,7 @@ pub(super) static LISTS: [List; 16] = [
         has_verb: false,
         title: Some("Locks"),
         page: Some("locks"),
+        headers: &[("KEY", "key"), ("SESSION", "name"), ("NODE", "node")],
         counts: &[("Locks #", None)],
         ..LIST
     },
@@ -134,6 +183,8 @@ pub(super) static LISTS: [List; 16] = [
         key: &["description"],
         rows: |truth| named(truth, Object::Token, "description"),
         title: Some("Tokens"),
+        page: Some("acls/tokens"),
+        headers: &[("DESCRIPTION", "description")],
         needs_acl_read: true,
         ..LIST
     },
@@ -141,6 +192,8 @@ pub(super) static LISTS: [List; 16] = [
         name: "policies",
         rows: |truth| named(truth, Object::Policy, "name"),
         title: Some("Policies"),
+        page: Some("acls/policies"),
+        headers: &[("NAME", "name")],
         needs_acl_read: true,
         ..LIST
     },
@@ -148,6 +201,8 @@ pub(super) static LISTS: [List; 16] = [
         name: "roles",
         rows: |truth| named(truth, Object::Role, "name"),
         title: Some("Roles"),
+        page: Some("acls/roles"),
+        headers: &[("NAME", "name")],
         needs_acl_read: true,
         ..LIST
     },
@@ -183,9 +238,10 @@ impl List {
         let surfaces =
             verbs.chain(self.page.map(|path| Surface::Page(path.into()))).chain(self.title.map(Surface::Screen));
         let mut views: Vec<View> = surfaces.map(|surface| view(surface, None)).collect();
-        for service in EVENTFUL.into_iter().filter(|_| self.name == "instances") {
-            views.push(view(Surface::Page(format!("services/{service}")), Some(service)));
-            views.push(view(Surface::Screen("Instances of"), Some(service)));
+        if self.name == "instances" {
+            let page = |service| view(Surface::Page(format!("services/{service}")), Some(service));
+            views.extend(EVENTFUL.into_iter().chain(PECULIAR).map(page));
+            views.extend(EVENTFUL.map(|service| view(Surface::Screen("Instances of"), Some(service))));
         }
         views
     }
@@ -216,6 +272,12 @@ pub(super) fn row<const N: usize>(cells: [(&str, &dyn ToString); N]) -> Row {
     cells.into_iter().map(|(column, text)| (column.to_owned(), text.to_string())).collect()
 }
 
+/// The host and the port of an instance.
+pub(super) fn address(truth: &Truth, Instance { node, address, port, .. }: &Instance) -> String {
+    let host = if address.is_empty() { truth.address(node) } else { address };
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+}
+
 fn services(truth: &Truth) -> Vec<Row> {
     let service = |(name, instances): (&str, Vec<&Instance>)| {
         let statuses: Vec<Status> = instances.iter().map(|instance| truth.status(instance)).collect();
@@ -228,6 +290,9 @@ fn services(truth: &Truth) -> Vec<Row> {
             (MARK, &mark.glyph()),
             ("service", &name),
             ("status", &worst.word()),
+            ("state", &["down", "degraded", "passing"][mark as usize]),
+            (URGENCY, &(mark as u8)),
+            (COUNTS, &counts(&statuses)),
             ("instances", &statuses.len()),
             ("passing", &passing),
             ("warning", &warning),
@@ -239,17 +304,16 @@ fn services(truth: &Truth) -> Vec<Row> {
 }
 
 fn instances(truth: &Truth) -> Vec<Row> {
-    let instance = |instance @ Instance { node, id, service, address, port, tags, meta }: &Instance| {
+    let instance = |instance @ Instance { node, id, service, tags, meta, .. }: &Instance| {
         let status = truth.status(instance);
-        let host = if address.is_empty() { truth.address(node) } else { address };
-        let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
         let mut row = row([
             (MARK, &status.glyph()),
             ("status", &status.word()),
             ("service", service),
             ("node", node),
             ("id", id),
-            ("address", &format!("{host}:{port}")),
+            ("address", &address(truth, instance)),
+            (URGENCY, &(status as u8)),
             ("tags", &tags.join(" ")),
         ]);
         // The servers choose the metadata of their own service.
@@ -302,26 +366,54 @@ fn nodes(truth: &Truth) -> Vec<Row> {
     nodes.collect()
 }
 
-/// The keys and folders at the root.
-fn keys(truth: &Truth) -> Vec<Row> {
-    let names: BTreeSet<&str> = truth.keys.iter().filter_map(|key| key.split_inclusive('/').next()).collect();
+/// The nodes of the catalog, and the members that have left it.
+fn nodes_and_members(truth: &Truth) -> Vec<Row> {
+    let names: BTreeSet<&String> = truth.nodes().map(|node| &node.name).chain(truth.members.keys()).collect();
+    let node = |name: &String| {
+        let state = truth.state(name);
+        let kind = truth.members.get(name).map_or("external", |it| if it.is_server { "server" } else { "client" });
+        let statuses: Vec<Status> = truth.checks().filter(|it| it.node == *name).map(|it| it.status).collect();
+        let worst = statuses.iter().copied().min().unwrap_or(Status::Passing);
+        row([
+            ("node", name),
+            ("state", &state),
+            ("type", &kind),
+            ("address", &truth.address(name)),
+            ("services", &truth.instances().filter(|it| it.node == *name).count()),
+            (COUNTS, &counts(&statuses)),
+            (URGENCY, &if state == "failed" { 0 } else { 1 + worst as u8 }),
+        ])
+    };
+    names.into_iter().map(node).collect()
+}
+
+/// The keys and folders in a folder.
+fn keys(truth: &Truth, folder: &str) -> Vec<Row> {
+    let below = truth.keys.keys().filter_map(|key| key.strip_prefix(folder));
+    let names: BTreeSet<&str> = below.filter_map(|key| key.split_inclusive('/').next()).collect();
     names.iter().map(|name| row([("name", name)])).collect()
 }
 
 fn sessions(truth: &Truth) -> Vec<Row> {
-    let sessions = truth.sessions.iter();
-    sessions
-        .map(|it| row([("id", &it.id), ("name", &it.name), ("node", &it.node), ("locks", &it.keys.join(" "))]))
-        .collect()
+    let session = |Session { id, name, node, keys }: &Session| {
+        row([("id", id), ("name", name), ("node", node), ("locks", &keys.join(" ")), ("lock count", &keys.len())])
+    };
+    truth.sessions.iter().map(session).collect()
 }
 
 fn locks(truth: &Truth) -> Vec<Row> {
-    let sessions = truth.sessions.iter();
-    sessions.flat_map(|it| it.keys.iter().map(|key| row([("key", key), ("session", &it.id)]))).collect()
+    let held = truth.sessions.iter().flat_map(|session| session.keys.iter().map(move |key| (key, session)));
+    held.map(|(key, it)| row([("key", key), ("session", &it.id), ("name", &it.name), ("node", &it.node)])).collect()
 }
 
 fn named(truth: &Truth, object: Object, column: &str) -> Vec<Row> {
     truth.objects.iter().filter(|(kind, _)| *kind == object).map(|(_, name)| row([(column, name)])).collect()
+}
+
+fn counts(statuses: &[Status]) -> String {
+    let counted = Status::ALL.map(|status| (statuses.iter().filter(|it| **it == status).count(), status.word()));
+    let present = counted.iter().filter(|(count, _)| *count > 0);
+    present.map(|(count, word)| format!("{count} {word}")).collect::<Vec<_>>().join(" ")
 }
 
 fn pairs(meta: &BTreeMap<String, String>) -> String {

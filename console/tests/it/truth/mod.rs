@@ -2,15 +2,18 @@
 //! its own. Verbs, screens and pages must agree with that truth, or say that they do not know.
 //!
 //! `draw` makes a `scenario`; `play` performs it on the agents of a `site`, and applies it to the `model`; at each look,
-//! `observe` reads the product, and `compare` collects all disagreements. `agent/testing/README.md` has the rules.
+//! `observe` reads the product, and `compare` collects all disagreements. `open_pages` compares open pages with
+//! reloaded ones after each step. `agent/testing/README.md` has the rules.
 
 mod compare;
 mod console;
 mod control;
+mod details;
 mod draw;
 mod lists;
 mod model;
 mod observe;
+mod open_pages;
 mod play;
 mod scenario;
 mod site;
@@ -21,9 +24,10 @@ use agent_simulator::{Outcome, Simulator, seeds};
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
-use self::compare::findings::Findings;
+use self::compare::findings::{Findings, Kind};
 use self::console::Console;
 use self::observe::{Effort, Observer, screen};
+use self::open_pages::OpenPages;
 use self::play::Player;
 use self::scenario::{Reader, Step};
 use self::site::{Program, token_of_reader};
@@ -41,13 +45,13 @@ const QUICK: Form = Form {
     program: Program::Quorate,
     services: 60,
     server_counts: &[1],
-    effort: Effort { trials: 10, verbs: 0.12 },
+    effort: Effort { trials: 10, verbs: 0.12, details: 12, links: 2, open_pages: 5 },
     has_control: true,
 };
 const LONG: Form = Form {
     services: 2_000,
     server_counts: &[1, 3],
-    effort: Effort { trials: 60, verbs: 0.4 },
+    effort: Effort { trials: 60, verbs: 0.4, details: 30, links: 10, open_pages: 12 },
     has_control: false,
     ..QUICK
 };
@@ -95,9 +99,17 @@ fn judge(form: Form, seed: u64) -> Result<String, String> {
     let mut player = Player::start(form.program, &scenario);
     let mut found = Findings::default();
     let mut overlooked = Vec::new();
-    for step in &scenario.history {
+    let open_pages = form.program.is_ours().then(|| OpenPages::open(&player.site, &mut rng, form.effort.open_pages));
+    for (at, step) in scenario.history.iter().enumerate() {
         let Step::Look(reader) = *step else {
             player.play(step);
+            // A pause belongs to the step before it.
+            if let Some(open_pages) = &open_pages
+                && !matches!(scenario.history[at + 1], Step::Pause { .. })
+            {
+                let cause = scenario.history[..=at].iter().rfind(|it| !matches!(it, Step::Pause { .. }));
+                open_pages.compare(&mut found, player.console.as_mut().expect("a console"), cause.unwrap_or(step));
+            }
             continue;
         };
         let site = &player.site;
@@ -113,6 +125,7 @@ fn judge(form: Form, seed: u64) -> Result<String, String> {
             overlooked = control::overlooked(truth, &seen);
         }
     }
+    overlooked.extend(open_pages.filter(|pages| !pages.finds_the_frozen_page()).map(|_| Kind::StalePage));
     let servers = scenario.servers.len();
     let mut report =
         format!("SIM_SEED={seed}: {:?}, servers: {servers}, through {}: {found}", form.program, scenario.asked);

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use super::scenario::{Check, HIDDEN, Instance, Node, Object, Reader, Status, Step};
+use super::scenario::{Check, HIDDEN, Instance, LOCK_VALUE, Node, Object, Reader, Status, Step};
 
 const SERF_HEALTH: &str = "serfHealth";
 
@@ -17,6 +17,7 @@ type OnNode = (String, String);
 #[derive(Clone, Default)]
 pub(super) struct Truth {
     pub(super) members: BTreeMap<String, Member>,
+    pub(super) leader: String,
     nodes: BTreeMap<String, Node>,
     instances: BTreeMap<OnNode, Instance>,
     checks: BTreeMap<OnNode, Check>,
@@ -24,7 +25,7 @@ pub(super) struct Truth {
     reported: BTreeSet<OnNode>,
     /// The statuses that each instance has had; `None` while it was not in the catalog.
     pub(super) health: BTreeMap<OnNode, Vec<(Window, Option<Status>)>>,
-    pub(super) keys: BTreeSet<String>,
+    pub(super) keys: BTreeMap<String, &'static str>,
     pub(super) sessions: Vec<Session>,
     pub(super) objects: BTreeSet<(Object, String)>,
     /// The instance that a program deregisters at the wrong agent.
@@ -115,15 +116,16 @@ impl Truth {
             Step::Report(checks) => {
                 for check in checks {
                     self.set_status(&check.node, &check.id, check.status);
-                    self.reported.insert((check.node, check.id));
+                    self.reported.insert((check.node.clone(), check.id.clone()));
+                    self.put_check(check);
                 }
             }
-            Step::Write { keys, author, .. } => {
-                self.keys.extend(keys.clone());
+            Step::Write { keys, author, value } => {
+                self.keys.extend(keys.iter().map(|key| (key.clone(), value)));
                 self.undated.extend(keys.into_iter().map(|key| What::Write { key, author }));
             }
             Step::Lock { session, node, keys } => {
-                self.keys.extend(keys.clone());
+                self.keys.extend(keys.iter().map(|key| (key.clone(), LOCK_VALUE)));
                 self.sessions.push(Session { id, name: session, node, keys });
             }
             Step::Create(object, name) => {
@@ -176,7 +178,7 @@ impl Truth {
         seen.nodes.retain(|name, _| are_readable(&[name]));
         seen.instances.retain(|_, it| are_readable(&[&it.node, &it.service]));
         seen.checks.retain(|_, it| are_readable(&[&it.node, self.subject(it)]));
-        seen.keys.retain(|key| are_readable(&[key]));
+        seen.keys.retain(|key, _| are_readable(&[key]));
         seen.happenings.retain(|it| match &it.what {
             What::Status { node, subject, .. } => are_readable(&[node, subject]),
             What::Write { key: name, .. } | What::Member { node: name, .. } => are_readable(&[name]),
@@ -204,6 +206,16 @@ impl Truth {
 
     pub(super) fn address(&self, node: &str) -> &str {
         &self.nodes[node].address
+    }
+
+    /// The role of a running server, the status of any other member, or `external`.
+    pub(super) fn state(&self, node: &str) -> &'static str {
+        match self.members.get(node) {
+            None => "external",
+            Some(_) if node == self.leader => "leader",
+            Some(Member { is_server: true, .. }) => "follower",
+            Some(member) => member.status,
+        }
     }
 
     /// The instance's own checks, and those of its node.

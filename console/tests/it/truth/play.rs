@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::console::{Console, now};
 use super::model::Truth;
 use super::observe::screen;
-use super::scenario::{Check, Instance, Node, Object, Scenario, Step};
+use super::scenario::{Check, Instance, LOCK_VALUE, Node, Object, Scenario, Step};
 use super::site::{MANAGEMENT_TOKEN, Program, Site, escaped, request, token_of_author};
 use super::tunnel::Tunnel;
 
@@ -38,6 +38,9 @@ impl Player {
         for (name, address) in site.agents() {
             truth.add_agent(name, address, scenario.servers.iter().any(|server| server == name));
         }
+        let configuration = site.read("operator/raft/configuration");
+        truth.leader =
+            items(&configuration["Servers"]).filter(|it| it["Leader"] == true).map(|it| text(&it["Node"])).collect();
         truth.date(&(0..=now()));
         // Each program has built-in objects of its own.
         for (object, path, field) in [(Object::Token, "tokens", "Description"), (Object::Policy, "policies", "Name")] {
@@ -165,7 +168,8 @@ fn lock(site: &Site, session: &str, node: &str, keys: &[String]) -> String {
     let session = json!({"Name": session, "Node": node, "Checks": [], "NodeChecks": []});
     let id = text(&site.manage("PUT /v1/session/create", &session)["ID"]);
     for key in keys {
-        assert_eq!(site.manage(&format!("PUT /v1/kv/{key}?acquire={id}"), &json!(1)), true, "{key}");
+        let answer = site.send(&site.asked, MANAGEMENT_TOKEN, &format!("PUT /v1/kv/{key}?acquire={id}"), LOCK_VALUE);
+        assert_eq!(answer.trim(), "true", "{key}");
     }
     id
 }

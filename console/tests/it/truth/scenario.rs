@@ -9,6 +9,9 @@ pub(super) const CLIENTS: [&str; 3] = [STEADY_CLIENT, "app-2", "app-3"];
 pub(super) const AUTHORS: [&str; 2] = ["deploy bot", "on-call"];
 /// The limited token may read no node, service or key whose name begins with this.
 pub(super) const HIDDEN: &str = "secret";
+pub(super) const LOCK_VALUE: &str = "1";
+/// The folder that has more keys than one page.
+pub(super) const FULL_FOLDER: &str = "bulk/";
 
 pub(super) struct Scenario {
     pub(super) servers: Vec<String>,

@@ -26,6 +26,8 @@ pub(in crate::truth) enum Kind {
     WrongAuthor,
     FalseStatement,
     MissingStatement,
+    DeadLink,
+    StalePage,
 }
 
 #[derive(Default)]
@@ -42,7 +44,13 @@ impl Findings {
         self.disagreements.entry((kind, place.to_string())).or_default().push(example);
     }
 
-    pub(super) fn expect(&mut self, holds: bool, kind: Kind, place: &dyn fmt::Display, example: impl Fn() -> String) {
+    pub(in crate::truth) fn expect(
+        &mut self,
+        holds: bool,
+        kind: Kind,
+        place: &dyn fmt::Display,
+        example: impl Fn() -> String,
+    ) {
         if holds {
             self.agreed += 1;
         } else {

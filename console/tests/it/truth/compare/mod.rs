@@ -4,6 +4,7 @@ mod filters;
 pub(super) mod findings;
 mod history;
 mod impact;
+mod pages;
 mod rows;
 mod statements;
 mod timeline;
@@ -25,13 +26,14 @@ pub(super) fn compare(found: &mut Findings, truth: &Truth, seen: &Observations) 
     overview(found, truth, &seen.overview);
     seen.timelines.iter().for_each(|it| timeline::compare(found, truth, seen, it));
     statements::compare(found, truth, seen);
+    pages::compare(found, truth, seen.reader, &seen.pages);
     seen.impacts.iter().for_each(|it| impact::compare(found, truth, it));
 }
 
 fn listing(found: &mut Findings, truth: &Truth, seen: &Observations, rows: &[Row], Listing { view, table }: &Listing) {
     let list = view.list;
     if list.needs_acl_read && seen.reader == Reader::Limited {
-        let names_permission = table.remarks.contains("acl:read") || table.remarks.ends_with('?');
+        let names_permission = table.remarks.replace(':', " ").contains("acl read") || table.remarks.ends_with('?');
         let is_unknown = table.rows.is_empty() && names_permission && table.code != Some(0);
         let example = || format!("the token may not read it, and gets {:?}: {}", table.code, table.remarks);
         return found.expect(is_unknown, Kind::IncompleteAnswer, view, example);
@@ -43,8 +45,10 @@ fn listing(found: &mut Findings, truth: &Truth, seen: &Observations, rows: &[Row
     let pairing = Pairing::new(list.key, &table.rows, &rows);
     rows::compare(found, view, list.key, &pairing);
     rows::exit_code(found, view, list, table, &pairing, "");
-    if !matches!(view.surface, Surface::Screen(_)) {
-        return;
+    match view.surface {
+        Surface::Json | Surface::Text => return,
+        Surface::Page(_) => return pages::listing(found, view, &table.remarks, &rows, &pairing),
+        Surface::Screen(_) => {}
     }
     if let Some(service) = view.service {
         rows::count(found, view, &table.remarks, &format!("{service} #"), rows.len());

@@ -7,11 +7,12 @@ use rand::seq::{IteratorRandom, SliceRandom};
 
 use super::verb::NULL;
 use super::{Listing, Table};
-use crate::truth::lists::{MARK, PLURAL, Row};
+use crate::truth::lists::{COUNTS, MARK, PLURAL, Row};
 
 /// The columns whose texts are glyphs, or change with time.
-const UNSTEADY: [&str; 13] = [
+const UNSTEADY: [&str; 14] = [
     MARK,
+    COUNTS,
     "history",
     "since",
     "changed",
@@ -61,7 +62,10 @@ pub(super) fn draw(rng: &mut SmallRng, listings: &[Listing], count: usize) -> Ve
             // No field has a blank in its name, and a number alone says nothing.
             let is_tried = if has_field { !column.contains(' ') } else { text.parse::<u64>().is_err() };
             if is_tried {
-                let filter = if has_field { format!("{column}={}", quoted(&text)) } else { quoted(&text) };
+                // Pages have the state under STATUS, whose field also finds the statuses that a state sums up.
+                let field = if column == "state" { "status" } else { column };
+                let filter = if has_field { format!("{field}={}", quoted(&text)) } else { quoted(&text) };
+                let has_field = has_field && field == column;
                 trials.push(Trial { filter, column: column.clone(), text, has_field, results: BTreeMap::new() });
             }
         }

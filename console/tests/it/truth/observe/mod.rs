@@ -2,6 +2,7 @@
 
 pub(super) mod filters;
 mod html;
+pub(super) mod pages;
 pub(super) mod screen;
 mod table;
 pub(super) mod verb;
@@ -9,13 +10,16 @@ pub(super) mod verb;
 use crossterm::event::KeyCode;
 use rand::RngExt;
 use rand::rngs::SmallRng;
+use rand::seq::IteratorRandom;
 use serde_json::Value;
 
 use self::filters::Trial;
+use self::pages::{Browser, Pages};
 use super::console::{Console, now};
+use super::details::Subject;
 use super::lists::{LISTS, List, Row, Surface, View};
 use super::model::{Time, Truth};
-use super::scenario::{CLIENTS, Reader};
+use super::scenario::{CLIENTS, FULL_FOLDER, Reader};
 use super::site::{Program, Site, token_of_reader};
 
 /// The rows that the screen of events is given room for. The history has fewer.
@@ -36,6 +40,7 @@ pub(super) struct Observations {
     pub(super) overview: String,
     pub(super) statements: Vec<Statement>,
     pub(super) impacts: Vec<Impact>,
+    pub(super) pages: Pages,
 }
 
 #[derive(Clone, Default)]
@@ -111,6 +116,12 @@ pub(super) struct Effort {
     /// The share of the runs of `get` that are made, since each takes as long as ten screens. The full token gets each
     /// list as JSON in any case.
     pub(super) verbs: f64,
+    /// The most pages of nodes, and of keys, whose parts are read.
+    pub(super) details: usize,
+    /// The most further links of each shape that are followed.
+    pub(super) links: usize,
+    /// The most pages that each token holds open during the history.
+    pub(super) open_pages: usize,
 }
 
 pub(super) struct Observer<'a> {
@@ -129,7 +140,13 @@ impl Observer<'_> {
         let (overview, mut statements) = self.overview();
         statements.extend(self.doctor());
         let timelines = self.timelines();
-        let lists = LISTS.iter().map(|list| self.list(list)).collect();
+        let mut browser = Browser::new(&self.site.http(&self.site.asked), token_of_reader(self.reader));
+        let lists = LISTS.iter().map(|list| self.list(list, &mut browser)).collect();
+        if self.site.program.is_ours() {
+            statements.extend(browser.overview());
+            self.subjects().into_iter().for_each(|subject| browser.detail(subject));
+            browser.follow_links(self.rng, self.effort.links);
+        }
         let impacts = self.impacts();
         Observations {
             program: self.site.program,
@@ -139,13 +156,24 @@ impl Observer<'_> {
             overview,
             statements,
             impacts,
+            pages: browser.seen,
         }
     }
 
-    fn list(&mut self, list: &'static List) -> (Vec<Listing>, Vec<Trial>) {
+    /// Draws the nodes and keys whose pages are read. Each member is among them.
+    fn subjects(&mut self) -> Vec<Subject> {
+        let Truth { members, keys, .. } = self.truth;
+        let others = self.truth.nodes().map(|node| &node.name).filter(|name| !members.contains_key(*name));
+        let nodes = members.keys().chain(others.sample(self.rng, self.effort.details));
+        let keys = keys.keys().filter(|key| !key.starts_with(FULL_FOLDER)).sample(self.rng, self.effort.details);
+        nodes.cloned().map(Subject::Node).chain(keys.into_iter().cloned().map(Subject::Key)).collect()
+    }
+
+    fn list(&mut self, list: &'static List, browser: &mut Browser) -> (Vec<Listing>, Vec<Trial>) {
         let rows = (list.rows)(self.truth);
-        // The web UI lists the members that have left among its nodes, and the limited token looks while one has.
-        let has_pages = self.site.program.is_ours() && self.reader == Reader::Full;
+        // The page of nodes has those of the catalog alone only while no member has left.
+        let has_left = self.truth.members.values().any(|member| member.status == "left");
+        let has_pages = self.site.program.is_ours() && !(has_left && list.name == "catalog-nodes");
         let exists = |view: &View| {
             let is_empty = view.service.is_some() && view.part(&rows).is_empty();
             !is_empty && (has_pages || !matches!(view.surface, Surface::Page(_)))
@@ -155,7 +183,7 @@ impl Observer<'_> {
         for view in views {
             let is_essential = self.reader == Reader::Full && view.surface == Surface::Json;
             if is_essential || self.draws(&view) {
-                let table = self.read(&view, view.part(&rows).len(), &[""]).remove(0);
+                let table = self.read(browser, &view, view.part(&rows).len(), &[""]).remove(0);
                 listings.push(Listing { view, table });
             }
         }
@@ -166,7 +194,8 @@ impl Observer<'_> {
             let is_tried = |_: &&mut Trial| view.surface != Surface::Text && self.draws(view);
             let tried: Vec<&mut Trial> = trials.iter_mut().filter(is_tried).collect();
             let filters: Vec<&str> = tried.iter().map(|trial| trial.filter.as_str()).collect();
-            let results = if filters.is_empty() { Vec::new() } else { self.read(view, table.rows.len(), &filters) };
+            let results =
+                if filters.is_empty() { Vec::new() } else { self.read(browser, view, table.rows.len(), &filters) };
             for (trial, result) in tried.into_iter().zip(results) {
                 trial.results.insert(at, result);
             }
@@ -180,14 +209,13 @@ impl Observer<'_> {
     }
 
     /// Reads a view that has up to `rows` rows, once for each filter. An empty one is none.
-    fn read(&mut self, view: &View, rows: usize, filters: &[&str]) -> Vec<Table> {
-        let List { name, key, columns, .. } = view.list;
-        let token = token_of_reader(self.reader);
+    fn read(&mut self, browser: &mut Browser, view: &View, rows: usize, filters: &[&str]) -> Vec<Table> {
+        let List { name, columns, headers, .. } = view.list;
         let filters = filters.iter().copied();
         match &view.surface {
             Surface::Json => filters.map(|filter| self.get(name, filter, &["--json"]).json_table()).collect(),
             Surface::Text => filters.map(|filter| self.get(name, filter, &[]).text_table()).collect(),
-            Surface::Page(path) => filters.map(|filter| html::list(self.site, token, path, key, filter)).collect(),
+            Surface::Page(path) => filters.map(|filter| browser.list(path, headers, filter)).collect(),
             Surface::Screen(title) => {
                 screen::run(self.console, view.service.or(view.list.screen).unwrap_or(name));
                 screen::focus(self.console, title);

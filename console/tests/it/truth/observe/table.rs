@@ -78,7 +78,7 @@ fn text(line: &[&str], span: &Range<usize>) -> String {
 }
 
 /// A name with odd blanks is shown in quotes, where a repeated blank is escaped.
-fn unquoted(text: String) -> String {
+pub(super) fn unquoted(text: String) -> String {
     text.strip_prefix('"')
         .and_then(|text| text.strip_suffix('"'))
         .map(|name| name.replace(r"\u{20}", " "))

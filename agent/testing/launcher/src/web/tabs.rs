@@ -1,0 +1,93 @@
+//! Open pages, which are fetched again when `live.js` and `view.js` would. No other file knows the live stream.
+
+use std::sync::{Arc, Mutex, Weak};
+use std::thread;
+use std::time::Duration;
+
+use super::outline::difference;
+use super::visitor::{Page, Visitor};
+use crate::http::Stream;
+
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// The visible pages of one browser, which share a stream.
+pub struct Tabs {
+    visitor: Visitor,
+    tabs: Arc<[Tab]>,
+}
+
+struct Tab {
+    url: String,
+    shown: Mutex<Arc<Page>>,
+}
+
+impl Tabs {
+    #[track_caller]
+    pub fn open(visitor: &Visitor, urls: &[impl AsRef<str>]) -> Self {
+        let tab = |url: &str| Tab { url: url.to_owned(), shown: Mutex::new(Arc::new(visitor.open(url))) };
+        let tabs: Arc<[Tab]> = urls.iter().map(|url| tab(url.as_ref())).collect();
+        let stream = tabs[0].page().body("data-stream");
+        let followed = Arc::downgrade(&tabs);
+        let follower = visitor.clone();
+        thread::spawn(move || follow(&follower, &stream, &followed));
+        Self { visitor: visitor.clone(), tabs }
+    }
+
+    pub fn urls(&self) -> impl Iterator<Item = &str> {
+        self.tabs.iter().map(|tab| tab.url.as_str())
+    }
+
+    /// The page that the tab with this address shows now.
+    #[track_caller]
+    pub fn page(&self, url: &str) -> Arc<Page> {
+        self.tabs.iter().find(|tab| tab.url == url).expect("an open page").page()
+    }
+
+    /// Describes how an open page differs from a reloaded one, which does not replace it.
+    #[track_caller]
+    pub fn difference(&self, url: &str) -> Option<String> {
+        let reloaded = self.visitor.open(url);
+        difference(&self.page(url).document, &reloaded.document)
+    }
+}
+
+impl Tab {
+    fn page(&self) -> Arc<Page> {
+        Arc::clone(&self.shown.lock().expect("no panic"))
+    }
+
+    fn refresh(&self, visitor: &Visitor) {
+        let page = visitor.request("GET", &self.url, "").ok().filter(|page| page.document.first("#page").is_some());
+        if let Some(page) = page {
+            *self.shown.lock().expect("no panic") = Arc::new(page);
+        }
+    }
+}
+
+impl Page {
+    fn body(&self, attribute: &str) -> String {
+        let body = self.document.elements().flat_map(|html| html.elements()).find(|it| it.name == "body");
+        body.and_then(|body| body.attribute(attribute)).unwrap_or_else(|| panic!("no {attribute}")).to_owned()
+    }
+}
+
+/// Follows the stream until the tabs are dropped.
+fn follow(visitor: &Visitor, url: &str, tabs: &Weak<[Tab]>) {
+    let mut is_gone = false;
+    while tabs.strong_count() > 0 {
+        let mut stream = Stream::open_with(&visitor.address, url, &visitor.headers).ok().map(|(_, stream)| stream);
+        while let Some(frame) = stream.as_mut().and_then(Stream::next_frame)
+            && let Some(tabs) = tabs.upgrade()
+        {
+            let is_back = std::mem::take(&mut is_gone);
+            tabs.iter().filter(|tab| is_back || is_outdated(&tab.page(), &frame)).for_each(|tab| tab.refresh(visitor));
+        }
+        is_gone = true;
+        thread::sleep(RETRY_DELAY);
+    }
+}
+
+fn is_outdated(page: &Page, frame: &str) -> bool {
+    let changed = frame.strip_prefix("event: changed\ndata: ").unwrap_or_default();
+    page.body("data-live").split_whitespace().any(|topic| changed.split(' ').any(|it| it == topic))
+}
