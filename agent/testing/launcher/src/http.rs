@@ -1,7 +1,7 @@
 //! A minimal HTTP client with one request per connection, so that tests see the raw response.
 
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpStream;
+use std::net::{Shutdown, TcpStream};
 use std::time::{Duration, Instant};
 
 /// The time limit of a wait for an event. The socket's limit cannot end it, since an agent sends keep-alive comments.
@@ -98,6 +98,17 @@ pub fn request_on(mut stream: TcpStream, line: &str, headers: &str, body: &str) 
         }
     }
     Ok(answer)
+}
+
+/// Copies one direction of a proxy's connection, and then closes the connection. `io::copy` makes system calls that the
+/// simulator does not have.
+pub fn forward(mut from: impl Read, mut to: &TcpStream) {
+    let mut buffer = [0; 16_384];
+    while let Ok(length @ 1..) = from.read(&mut buffer)
+        && to.write_all(&buffer[..length]).is_ok()
+    {}
+    // The error is ignored, because the connection may have ended already.
+    drop(to.shutdown(Shutdown::Both));
 }
 
 fn chunk(reader: &mut impl BufRead) -> std::io::Result<Option<String>> {

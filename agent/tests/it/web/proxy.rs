@@ -1,7 +1,7 @@
 //! The pages behind a proxy: a load balancer that gives a form to another agent, and a token in a header.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::{Shutdown, TcpListener, TcpStream};
+use std::net::{TcpListener, TcpStream};
 use std::thread;
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use super::access_control::{MASTER, cookie, start};
 use super::browser::Browser;
 use super::cluster::GuideCluster;
 use crate::support::web::{Tabs, Visitor};
-use crate::support::{Agent, Answer, eventually, http_request_with, scratch, simulate};
+use crate::support::{Agent, Answer, eventually, forward, http_request_with, scratch, simulate};
 
 /// How often a user sends a form through a balancer. A third of the tries reaches the agent that drew it.
 const TRIES: usize = 40;
@@ -55,17 +55,9 @@ fn relay(client: &TcpStream, agent: &str, headers: &str) -> io::Result<()> {
     agent.write_all(format!("{}\r\n{headers}Connection: close\r\n\r\n", head.join("\r\n")).as_bytes())?;
     thread::scope(|scope| {
         scope.spawn(|| forward(request, agent));
-        forward(agent, client)
-    })
-}
-
-/// Copies by hand, since `io::copy` makes system calls that the simulator does not have.
-fn forward(mut from: impl Read, mut to: &TcpStream) -> io::Result<()> {
-    let mut buffer = [0; 16_384];
-    while let Ok(length @ 1..) = from.read(&mut buffer)
-        && to.write_all(&buffer[..length]).is_ok()
-    {}
-    to.shutdown(Shutdown::Both)
+        forward(agent, client);
+    });
+    Ok(())
 }
 
 #[test]

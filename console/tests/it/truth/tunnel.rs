@@ -1,9 +1,10 @@
 //! A tunnel between the console and its agent, which the history can cut.
 
-use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::thread;
+
+use agent_launcher::forward;
 
 pub(super) struct Tunnel {
     pub(super) address: String,
@@ -22,8 +23,8 @@ impl Tunnel {
                 let Ok(agent) = TcpStream::connect(&agent).map(Arc::new) else { continue };
                 if let Some(connections) = shared.lock().expect("no panic").as_mut() {
                     connections.push(Arc::clone(&console));
-                    forward(Arc::clone(&console), Arc::clone(&agent));
-                    forward(agent, console);
+                    connect(Arc::clone(&console), Arc::clone(&agent));
+                    connect(agent, console);
                 }
             }
         });
@@ -41,13 +42,6 @@ impl Tunnel {
     }
 }
 
-/// Copies by hand, since `io::copy` makes system calls that the simulator does not have.
-fn forward(from: Arc<TcpStream>, to: Arc<TcpStream>) {
-    thread::spawn(move || {
-        let mut buffer = [0; 16_384];
-        while let Ok(length @ 1..) = (&*from).read(&mut buffer)
-            && (&*to).write_all(&buffer[..length]).is_ok()
-        {}
-        drop(to.shutdown(Shutdown::Both));
-    });
+fn connect(from: Arc<TcpStream>, to: Arc<TcpStream>) {
+    thread::spawn(move || forward(&*from, &to));
 }

@@ -1,4 +1,4 @@
-//! Compares two documents in all but their forms, and what changes with time alone. Pure.
+//! Compares two documents in all but the parts that a refresh keeps, such as forms, and what changes with time alone. Pure.
 
 use super::html::{Element, Node};
 
@@ -23,7 +23,7 @@ fn outline(document: &Element) -> Vec<String> {
 
 fn write(element: &Element, lines: &mut Vec<String>) {
     match element.name.as_str() {
-        "form" if element.attribute("method") == Some("post") => {}
+        _ if element.attribute("data-kept").is_some() => {}
         // The script writes the text of an age or a clock time from this attribute.
         "time" => lines.push(format!("<time {}>", element.attribute("datetime").unwrap_or_default())),
         // The places of a timeline's bars move with the present. Their titles have the phases and their starts.

@@ -43,7 +43,7 @@ pub(super) fn compare(found: &mut Findings, truth: &Truth, reader: Reader, pages
 pub(super) fn listing(found: &mut Findings, view: &View, title: &str, rows: &[&Row], pairing: &Pairing<'_>) {
     for word in view.list.counted {
         let has_word = |row: &Row| row.get("state").or(row.get("status")).is_some_and(|it| it == word);
-        let share = |row: &&Row| row.get(*word).map_or(has_word(row).into(), |it| it.parse().expect("a number"));
+        let share = |row: &&Row| row.get(*word).map_or(usize::from(has_word(row)), |it| it.parse().expect("a number"));
         rows::count(found, view, title, &format!("# {word}"), rows.iter().map(share).sum());
     }
     let late = pairing.pairs.array_windows().find(|[(_, one), (_, next)]| one.get(URGENCY) > next.get(URGENCY));
