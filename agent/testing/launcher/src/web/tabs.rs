@@ -1,5 +1,6 @@
 //! Open pages, which are fetched again when `live.js` and `view.js` would. No other file knows the live stream.
 
+use std::sync::mpsc::sync_channel;
 use std::sync::{Arc, Mutex, Weak};
 use std::thread;
 use std::time::Duration;
@@ -71,23 +72,29 @@ impl Page {
     }
 }
 
-/// Follows the stream until the tabs are dropped.
+/// Follows the stream until the tabs are dropped. Each tab fetches by itself, and once more if a version has arrived
+/// meanwhile.
 fn follow(visitor: &Visitor, url: &str, tabs: &Weak<[Tab]>) {
-    let mut is_gone = false;
-    while tabs.strong_count() > 0 {
-        let mut stream = Stream::open_with(&visitor.address, url, &visitor.headers).ok().map(|(_, stream)| stream);
-        while let Some(frame) = stream.as_mut().and_then(Stream::next_frame)
-            && let Some(tabs) = tabs.upgrade()
-        {
-            let is_back = std::mem::take(&mut is_gone);
-            tabs.iter().filter(|tab| is_back || is_outdated(&tab.page(), &frame)).for_each(|tab| tab.refresh(visitor));
+    thread::scope(|scope| {
+        let start_fetcher = |at: usize| {
+            let (sender, requests) = sync_channel(1);
+            scope.spawn(move || requests.iter().filter_map(|()| tabs.upgrade()).for_each(|it| it[at].refresh(visitor)));
+            sender
+        };
+        let fetchers: Vec<_> = (0..tabs.upgrade().map_or(0, |tabs| tabs.len())).map(start_fetcher).collect();
+        while tabs.strong_count() > 0 {
+            let mut stream = Stream::open_with(&visitor.address, url, &visitor.headers).ok().map(|(_, stream)| stream);
+            while let Some(frame) = stream.as_mut().and_then(Stream::next_frame)
+                && let Some(tabs) = tabs.upgrade()
+            {
+                let Some(version) = frame.lines().find_map(|line| line.strip_prefix("data: ")) else { continue };
+                let outdated = tabs.iter().zip(&fetchers).filter(|(tab, _)| tab.page().body("data-version") != version);
+                for (_, fetcher) in outdated {
+                    // The error is ignored, because it means that a fetch is due already.
+                    let _ = fetcher.try_send(());
+                }
+            }
+            thread::sleep(RETRY_DELAY);
         }
-        is_gone = true;
-        thread::sleep(RETRY_DELAY);
-    }
-}
-
-fn is_outdated(page: &Page, frame: &str) -> bool {
-    let changed = frame.strip_prefix("event: changed\ndata: ").unwrap_or_default();
-    page.body("data-live").split_whitespace().any(|topic| changed.split(' ').any(|it| it == topic))
+    });
 }
