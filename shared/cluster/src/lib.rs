@@ -33,4 +33,5 @@ pub mod server;
 pub mod service_impact;
 pub mod shell;
 pub mod timeline;
+pub mod timeline_inference;
 pub mod wording;

@@ -6,10 +6,10 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use shared_events::{MemberStatus, VoteAnswer};
+use shared_events::MemberStatus;
 use shared_time::WallTime;
 
-use crate::election::{Election, ElectionLog, OutageDuration, Outcome};
+use crate::raft::{Leader, ObservedRaft};
 use crate::server::{ServerRole, ServerRow};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,6 +24,26 @@ pub enum Phase {
     Down,
     /// Not observed: no agent in reach knew.
     Unknown,
+}
+
+impl Phase {
+    /// The present phase of a server. `None` if its row tells nothing new, so that the last phase goes on.
+    pub fn of(row: &ServerRow, raft: &ObservedRaft) -> Option<Self> {
+        Some(match row.role {
+            // A server that has left counts as down whatever its role, because it may respond until the moment it
+            // leaves.
+            _ if row.status == Some(MemberStatus::Left) => Self::Down,
+            ServerRole::Leader => Self::Leader,
+            ServerRole::Follower | ServerRole::Learner if raft.has_leader() => Self::Follower,
+            ServerRole::Candidate => Self::Candidate,
+            ServerRole::CutOff => Self::CutOff,
+            ServerRole::Silent => Self::Down,
+            ServerRole::Down if row.status != Some(MemberStatus::Leaving) => Self::Down,
+            ServerRole::Unknown if matches!(raft.leader, Leader::Unseen { .. }) => Self::Unknown,
+            ServerRole::Down | ServerRole::Unknown => return None,
+            _ => Self::NoLeader,
+        })
+    }
 }
 
 /// A phase that lasts from `at` until the node's next interval.
@@ -107,37 +127,6 @@ pub struct Timeline {
 }
 
 impl Timeline {
-    /// Builds the timeline from the log of elections and the present state of the servers, as far as they tell it.
-    pub fn of_elections(elections: &ElectionLog, servers: &[ServerRow], now: WallTime) -> Self {
-        let mut timeline = Self::default();
-        for election in elections.newest().rev().filter(|election| election.outcome == Outcome::Won) {
-            let Election { term, candidate, at, until, votes, outage, .. } = election;
-            if let Some(OutageDuration::Millis(ms)) = outage {
-                timeline.record_outage(*until, *ms);
-            }
-            timeline.record(candidate, *at, Phase::Candidate);
-            timeline.record_leader(candidate, *term, *until, true);
-            for (voter, answer) in votes.iter().filter(|(voter, _)| *voter != candidate) {
-                let has_answered = matches!(answer, VoteAnswer::Granted | VoteAnswer::Refused);
-                timeline.record(voter, *until, if has_answered { Phase::Follower } else { Phase::Unknown });
-            }
-            timeline.set_servers(servers);
-        }
-        for row in servers {
-            match row.role {
-                ServerRole::CutOff => timeline.record(&row.node, row.down_since.unwrap_or(now), Phase::CutOff),
-                ServerRole::Down | ServerRole::Silent => {
-                    timeline.record(&row.node, row.down_since.unwrap_or(now), Phase::Down)
-                }
-                ServerRole::Follower => {
-                    timeline.record(&row.node, row.progress.stable_since.unwrap_or(now), Phase::Follower)
-                }
-                _ => {}
-            }
-        }
-        timeline
-    }
-
     pub fn nodes(&self) -> impl Iterator<Item = (&str, &[Interval])> {
         self.rows.iter().map(|(node, row)| (node.as_str(), row.as_slice()))
     }

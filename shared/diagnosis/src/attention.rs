@@ -13,7 +13,8 @@ use shared_time::WallTime;
 
 use super::{Facts, Finding, Rule, diagnose, merge_effects};
 
-const ROWS_MAX: usize = 200;
+/// The most rows of the list. The least urgent ones are left out.
+pub const ROWS_MAX: usize = 200;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Concern {

@@ -1,6 +1,7 @@
 //! The cluster as this agent observes it now, from gossip and the event bus. The rules and words are those of
 //! `shared_cluster`, as in the console.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use agent_stream::snapshot::Key;
@@ -8,13 +9,14 @@ use agent_stream::{Bus, Filter};
 use shared_acl::Resource;
 use shared_cluster::election::{ElectionLog, OutageDuration, Outcome};
 use shared_cluster::leadership::Leadership;
-use shared_cluster::member::is_up;
+use shared_cluster::member::{is_server, is_up};
 use shared_cluster::quorum::{LostVoters, Verdict};
 use shared_cluster::raft::{Leader, ObservedRaft, Peer, Report};
 use shared_cluster::server::{self, LanMember, ServerRow};
+use shared_cluster::timeline_inference::GossipReport;
 use shared_events::{
-    AgentEvent, Body, CertificateExpiry, ElectionEvent, Event, Level, MemberState, MemberStatus, Protection, RaftEvent,
-    RaftState, ReplicationEvent,
+    AgentEvent, Body, CertificateExpiry, ElectionEvent, Event, Level, MemberEvent, MemberState, MemberStatus, Pool,
+    Protection, RaftEvent, RaftState, ReplicationEvent,
 };
 use shared_time::WallTime;
 
@@ -87,6 +89,29 @@ impl Cluster {
     pub(super) fn last_outage_ms(&self) -> Option<u64> {
         let outage = self.elections.newest().find(|it| it.outcome == Outcome::Won)?.outage;
         if let Some(OutageDuration::Millis(ms)) = outage { Some(ms) } else { None }
+    }
+
+    /// The reports of gossip about present and former servers, oldest first: the buffered ones, and the last of each.
+    pub(super) fn gossip_about_servers(&self, reader: &Reader) -> Vec<GossipReport> {
+        let bus = &reader.web.agent.events;
+        let voters = self.elections.newest().flat_map(|election| election.votes.keys());
+        let members = self.members.iter().filter(|member| is_server(member)).map(|member| &member.name);
+        let names: BTreeSet<&String> = voters.chain(members).collect();
+        let mut events = bus.state(|key| matches!(key, Key::Member(Pool::Lan, name) if names.contains(name)));
+        for name in names {
+            let node = Some(name.clone());
+            events.extend(bus.newest(&Filter { kinds: ["member"].into(), level: Level::Error, node, own_only: false }));
+        }
+        events.sort_by_key(|event| event.time);
+        let report = |event: Event| match event.body {
+            // A refused member only claims the name of a server.
+            Body::Member(MemberEvent::Rejected(_) | MemberEvent::Conflict(_)) => None,
+            Body::Member(it) if it.state().pool == Pool::Lan => {
+                Some(GossipReport { at: event.time, node: event.node, status: it.state().status })
+            }
+            _ => None,
+        };
+        events.into_iter().filter_map(|event| report(reader.readable(event)?)).collect()
     }
 
     pub(super) fn count(&self, status: MemberStatus) -> usize {

@@ -10,8 +10,9 @@ use shared_i18n::{Language, t, with_language};
 use shared_text::format;
 
 use super::cluster::Cluster;
-use super::elements::{Age, glyph, marked, text};
+use super::elements::{Age, glyph, marked, shown, text};
 use super::links::Links;
+use super::live::Version;
 use super::notices::Notice;
 use super::pages::{Entry, PAGES};
 use super::reader::Reader;
@@ -60,20 +61,21 @@ fn document(head: &Head<'_>, title: &str, content: &Html) -> Html {
             head {
                 meta charset="utf-8";
                 meta name="viewport" content="width=device-width, initial-scale=1";
-                title { (text(title)) " · " (text(&links.datacenter)) }
+                title { (shown(title)) " · " (text(&links.datacenter)) }
                 link rel="icon" href=(links.asset("icon.svg"));
                 link rel="stylesheet" href=(links.asset("style.css"));
                 script type="module" src=(links.asset("view.js")) {}
             }
-            body data-now=(now) data-stream=(stream(head))
+            body data-now=(now) data-version=(head.reader.version()) data-stream={ (links.root) "live" }
                 data-worker=(links.asset("live.js")) data-answer[head.is_answer] {
                 div #gone .gone role="alert" hidden {
                     (marked(Mark::Failed, t!("The agent does not answer since"))) " " time .clock {} ". "
                     (t!("This page comes back by itself."))
                 }
+                noscript { p .standstill { (marked(Mark::Quiet, t!("This page does not update itself without JavaScript."))) } }
                 div #page {
                     a .skip href="#main" { (t!("Skip to the content")) }
-                    header { (navigation(head)) (verdict(head)) }
+                    header { (navigation(head)) (verdict(head)) (standstill(head)) }
                     main #main tabindex="-1" {
                         @if let Some(Notice { mark, text: words }) = &head.notice {
                             p .notice .(super::elements::class(*mark)) role="status" { (marked(*mark, words)) }
@@ -88,22 +90,26 @@ fn document(head: &Head<'_>, title: &str, content: &Html) -> Html {
     }
 }
 
-/// Returns the URL of the live stream. The URL changes on signing in, which makes the script connect again with the
-/// token.
-fn stream(head: &Head<'_>) -> String {
-    format!("{}live{}", head.links.root, if head.reader.has_cookie { "?signed-in" } else { "" })
+/// Says why the page does not update itself, unless it does.
+fn standstill(head: &Head<'_>) -> Html {
+    html! {
+        @if head.reader.version() == Version::Withheld {
+            p .standstill { (marked(Mark::Quiet, t!("This page does not update itself until you sign in."))) }
+        }
+    }
 }
 
 fn navigation(head: &Head<'_>) -> Html {
     let links = head.links;
     let reader = head.reader;
+    let tab = head.page.map(Entry::tab);
     let is_shown = |entry: &&Entry| !entry.key.is_empty() && (entry.path != "acls" || reader.has_access_control());
     html! {
         div .head {
-            div .where { a href=(links.overview()) { (text(&links.datacenter)) } span .faint { " ▸ " (text(&head.cluster.node_name)) } }
+            div .where { a href=(links.overview()) { (text(&links.datacenter)) } span .faint { " ▸ " (shown(&head.cluster.node_name)) } }
             nav aria-label=(t!("Pages")) { ul .pages {
                 @for entry in PAGES.iter().filter(is_shown) {
-                    @let is_here = head.page.is_some_and(|page| page.path == entry.path);
+                    @let is_here = tab == Some(entry.path);
                     @let address = if entry.path.is_empty() { links.overview() } else { links.page(&[entry.path]) };
                     li { a href=(slashed(entry.path, address)) aria-current=[is_here.then_some("page")] aria-keyshortcuts=(entry.key) {
                         kbd aria-hidden="true" { (entry.key) } " " ((entry.title)())
@@ -111,7 +117,7 @@ fn navigation(head: &Head<'_>) -> Html {
                 }
             } }
             @if reader.has_access_control() {
-                a href=(links.page(&["sign-in"])) { (if reader.is_signed_in() { t!("Token") } else { t!("Sign in") }) }
+                a href=(links.page(&["sign-in"])) aria-current=[(tab == Some("sign-in")).then_some("page")] { (if reader.is_signed_in() { t!("Token") } else { t!("Sign in") }) }
             }
         }
     }
@@ -155,7 +161,7 @@ fn verdict(head: &Head<'_>) -> Html {
                 }
             }
             @if let Some(since) = line.since { div { (t!("for")) " " (Age { since, now: cluster.now }) } }
-            @if let Some((name, words)) = &line.leader { div { (glyph(Mark::Leader)) " " strong { (text(name)) } (leader(cluster, words)) } }
+            @if let Some((name, words)) = &line.leader { div { (glyph(Mark::Leader)) " " strong { (shown(name)) } (leader(cluster, words)) } }
             (problems(head))
         }
     }

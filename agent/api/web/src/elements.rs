@@ -35,7 +35,28 @@ pub(super) fn cell(value: Value<'_>) -> String {
 /// The first tags, which are as many as a row has room for.
 pub(super) fn first_tags(tags: &[String]) -> Html {
     const TAGS_MAX: usize = 20;
-    html! { @for tag in tags.iter().take(TAGS_MAX) { span .tag { (shared_lists::shown::item(tag)) } " " } }
+    html! {
+        @for tag in tags.iter().take(TAGS_MAX) { span .tag { (shared_lists::shown::item(tag)) } " " }
+        (omitted(tags.len(), TAGS_MAX))
+    }
+}
+
+/// Draws `and 3 more` after the first `shown` of `total` things, unless these are all.
+pub(super) fn omitted(total: usize, shown: usize) -> Html {
+    html! { @if total > shown { span .faint { (more(total - shown)) } } }
+}
+
+pub(super) fn more(count: usize) -> String {
+    t!("and {count} more", count = format::count(count as u64))
+}
+
+/// A name from the past, as a link if it is that of a member. Others have no page: a server's name in the WAN pool, or
+/// a member that was reaped or refused.
+pub(super) fn member_link(scene: &Scene<'_>, name: &str) -> Html {
+    html! {
+        @if scene.cluster.member(name).is_some() { a href=(scene.links.node(name)) { (shown(name)) } }
+        @else { span { (shown(name)) } }
+    }
 }
 
 /// Class and glyph of a mark. The colours are in the style sheet.
@@ -194,15 +215,26 @@ pub(super) fn is_hidden(scene: &Scene<'_>, resources: &[Resource], total: u32) -
 
 /// Draws the text that replaces an empty list: `none`, or a hint about the token if it may not read all of `resources`.
 pub(super) fn empty(scene: &Scene<'_>, resources: &[Resource], total: u32, none: &'static str) -> Html {
-    let hint = scene.reader.why_hidden(t!("none that your token may read"));
-    let text = if is_hidden(scene, resources, total) { hint } else { none };
+    let hint = || why_partial(scene, resources, t!("none that your token may read"));
+    let text = if is_hidden(scene, resources, total) { hint() } else { none.to_owned() };
     html! { p .empty { (text) } }
 }
 
 /// Draws a note that a list lacks what the token may not read. Draws nothing if the token may read all of `resources`.
 pub(super) fn partial(scene: &Scene<'_>, resources: &[Resource]) -> Html {
-    let hint = scene.reader.why_hidden(t!("only what your token may read"));
-    html! { @if is_partial(scene, resources) { p .faint { (marked(Mark::Unknown, hint)) } } }
+    let hint = || why_partial(scene, resources, t!("only what your token may read"));
+    html! { @if is_partial(scene, resources) { p .faint { (marked(Mark::Unknown, &hint())) } } }
+}
+
+/// Says why a list may lack rows. A valid token is told `of_token`, and the permissions that it lacks.
+fn why_partial(scene: &Scene<'_>, resources: &[Resource], of_token: &'static str) -> String {
+    let reader = scene.reader;
+    if !reader.is_signed_in() || !reader.is_known() {
+        return reader.why_hidden(of_token).to_owned();
+    }
+    let lacking = resources.iter().filter(|resource| !reader.reads_all(**resource));
+    let permissions = lacking.map(|resource| format!("{}:read", resource.name())).collect::<Vec<_>>().join(", ");
+    format!("{of_token}; {}", t!("to see all, it needs {permissions}", permissions))
 }
 
 /// What the filter of a list understands.

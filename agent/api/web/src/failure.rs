@@ -13,6 +13,12 @@ pub(super) enum Failure {
     /// The token may not see anything of the page.
     #[error("Permission denied")]
     Denied(Hidden),
+    /// The token was deleted or has expired.
+    #[error("ACL not found")]
+    TokenEnded,
+    /// No server could be asked what the token may do.
+    #[error("no server resolves the token")]
+    TokenUnresolved,
     /// `block_endpoints` covers what the page shows.
     #[error("blocked by the agent's configuration")]
     Blocked,
@@ -22,7 +28,17 @@ pub(super) enum Failure {
     #[error("no answer in time")]
     TimedOut,
     #[error(transparent)]
-    Backend(#[from] agent_backend::Error),
+    Backend(agent_backend::Error),
+}
+
+impl From<agent_backend::Error> for Failure {
+    fn from(error: agent_backend::Error) -> Self {
+        match error.origin() {
+            origin if origin.is_token_unresolved() => Self::TokenUnresolved,
+            agent_backend::Error::AclNotFound(_) => Self::TokenEnded,
+            _ => Self::Backend(error),
+        }
+    }
 }
 
 /// A kind of data that a token may be denied.
@@ -48,9 +64,11 @@ impl Failure {
         match self {
             Self::NotFound(_) => StatusCode::NOT_FOUND,
             Self::InvalidParameter(_) => StatusCode::BAD_REQUEST,
-            Self::Denied(_) | Self::Blocked => StatusCode::FORBIDDEN,
-            Self::Backend(error) if is_refusal(error) => StatusCode::FORBIDDEN,
-            Self::NoState | Self::TimedOut | Self::Backend(_) => StatusCode::SERVICE_UNAVAILABLE,
+            Self::Denied(_) | Self::TokenEnded | Self::Blocked => StatusCode::FORBIDDEN,
+            Self::Backend(error) if error.is_denied() => StatusCode::FORBIDDEN,
+            Self::TokenUnresolved | Self::NoState | Self::TimedOut | Self::Backend(_) => {
+                StatusCode::SERVICE_UNAVAILABLE
+            }
         }
     }
 
@@ -65,10 +83,14 @@ impl Failure {
             Self::Blocked => {
                 (t!("Not allowed"), t!("This agent blocks this with http_config.block_endpoints.").to_owned())
             }
-            Self::Backend(error) if matches!(error.origin(), agent_backend::Error::AclNotFound(_)) => {
+            Self::TokenUnresolved => {
+                let cause = t!("No server answers, so the permissions are not known yet.");
+                (t!("No answer"), format!("{cause} {}", t!("This page comes back by itself.")))
+            }
+            Self::TokenEnded => {
                 (t!("Not allowed"), t!("Nobody knows your token: it was deleted or has expired.").to_owned())
             }
-            Self::Backend(error) if is_refusal(error) => {
+            Self::Backend(error) if error.is_denied() => {
                 (t!("Not allowed"), t!("Your token may not read this.").to_owned())
             }
             Self::Backend(error) if matches!(error.origin(), agent_backend::Error::Refused(_)) => {
@@ -89,9 +111,4 @@ impl Failure {
             }
         }
     }
-}
-
-/// Whether a server refused the token.
-fn is_refusal(error: &agent_backend::Error) -> bool {
-    matches!(error.origin(), agent_backend::Error::PermissionDenied(_) | agent_backend::Error::AclNotFound(_))
 }

@@ -202,8 +202,7 @@ impl Reader {
 
     async fn read_lazy<C: PageRead>(&self, call: &C) -> Result<Reply<LazyAnswer<C>>, Failure> {
         self.web.blocked.admit(call)?;
-        let is_new = self.backend.status().raft.is_some_and(|raft| raft.applied == 0 && raft.leader_id.is_none());
-        if is_new || !self.backend.knows_servers() {
+        if !self.has_state() {
             return Err(Failure::NoState);
         }
         let reply = timeout(READ_TIMEOUT, self.backend.call_lazy(call, ReadOptions::STALE, Reuse::NOTHING)).await;

@@ -69,7 +69,7 @@ async fn protect(mut response: Response) -> Response {
 
 async fn live(State(web): State<Arc<Web>>, Extension(caller): Extension<Caller>, headers: HeaderMap) -> Response {
     let reader = Reader::of(&web, &seal(&web, &caller, &headers), &headers).await;
-    web.live.open(caller.stop, reader.reads_agent() || reader.is_signed_in() && reader.is_known())
+    super::live::stream(reader, caller.stop)
 }
 
 fn seal(web: &Web, caller: &Caller, headers: &HeaderMap) -> Seal {
@@ -145,7 +145,6 @@ async fn answer(
     language: Language,
 ) -> Answered {
     let web = Arc::clone(&reader.web);
-    web.live.begin_page();
     let links = Links { root: web.agent.path.clone(), datacenter: web.agent.datacenter.clone() };
     let cluster = Arc::new(Cluster::observe(&reader, clock::wall()));
     let datacenter = segments.remove(0);
@@ -161,6 +160,9 @@ async fn answer(
         match entry {
             _ if !is_own => Err(pages::unknown_datacenter(&datacenter, &web.agent.datacenter, language)),
             Some(entry) => {
+                if !is_answer && entry.path != "sign-in" {
+                    reader.require_token()?;
+                }
                 let web = Arc::clone(&web);
                 let links = links.clone();
                 let cluster = Arc::clone(&cluster);
@@ -232,7 +234,7 @@ fn failed(failure: Failure) -> View {
             h1 { (heading) }
             p { (super::elements::text(&text)) }
             // With ACLs, a missing object may only be hidden, because lists omit what the token may not read.
-            @if scene.reader.has_access_control() && status == StatusCode::NOT_FOUND {
+            @if scene.reader.is_limited() && status == StatusCode::NOT_FOUND {
                 p .faint { (scene.reader.why_hidden(t!("Or your token may not read it."))) }
             }
             @if lacks_permission {

@@ -3,11 +3,9 @@
 
 use shared_cluster::impact;
 use shared_cluster::mark::Mark;
-use shared_cluster::raft::Leader;
-use shared_cluster::server::{ServerRole, ServerRow};
+use shared_cluster::server::ServerRow;
 use shared_cluster::timeline::Phase;
 use shared_cluster::wording::short_name::shared_domain;
-use shared_events::MemberStatus;
 use shared_i18n::t;
 
 use super::{compare, dialog, discovery, key_history, lookup, operation, task, tour, watch};
@@ -118,12 +116,10 @@ pub(super) fn page(model: &Model, kind: &'static ObjectKind) -> usize {
 /// Records the current role of each server on the timeline. More precise records from events are kept.
 fn timeline(model: &mut Model) {
     let now = model.cluster.now;
-    let has_leader = model.cluster.raft.has_leader();
     // Record the start of the term here, because polling reports the term later than the leader's name.
     if let Some((term, since)) = model.cluster.raft.leader_info().and_then(|info| info.term.zip(info.since)) {
         model.cluster.raft.timeline.terms.entry(term).or_insert(since);
     }
-    let is_unseen = matches!(model.cluster.raft.leader, Leader::Unseen { .. });
     model.cluster.raft.timeline.set_servers(&model.cluster.servers);
     let mut changes = Vec::new();
     for row in &model.cluster.servers {
@@ -131,20 +127,7 @@ fn timeline(model: &mut Model) {
             model.cluster.raft.timeline.rename(&row.id, &row.node);
         }
         let before = model.cluster.raft.timeline.at(&row.node, now);
-        let phase = match row.role {
-            // A server that has left counts as down whatever its role, because it may respond until the moment it
-            // leaves.
-            _ if row.status == Some(MemberStatus::Left) => Phase::Down,
-            ServerRole::Leader => Phase::Leader,
-            ServerRole::Follower | ServerRole::Learner if has_leader => Phase::Follower,
-            ServerRole::Candidate => Phase::Candidate,
-            ServerRole::CutOff => Phase::CutOff,
-            ServerRole::Silent => Phase::Down,
-            ServerRole::Down if row.status != Some(MemberStatus::Leaving) => Phase::Down,
-            ServerRole::Unknown if is_unseen => Phase::Unknown,
-            ServerRole::Down | ServerRole::Unknown => continue,
-            _ => Phase::NoLeader,
-        };
+        let Some(phase) = Phase::of(row, &model.cluster.raft) else { continue };
         if phase == Phase::CutOff {
             let since = row.down_since.unwrap_or(now);
             model.cluster.network.overturn(&row.node, since);

@@ -1,6 +1,6 @@
 //! Gives a model the time before its first message: for the reader of recordings, the doctor and the report.
 
-use shared_cluster::timeline::Timeline;
+use shared_cluster::timeline_inference::Remembered;
 use shared_events::MemberEvent;
 use shared_lists::health::Health;
 use shared_time::WallTime;
@@ -60,6 +60,6 @@ pub fn add_recorded_timeline(model: &mut Model, mut recorded: Cluster) {
 pub fn infer_timeline(model: &mut Model) {
     let Cluster { raft, servers, now, .. } = &mut model.cluster;
     if raft.elections.newest().next().is_some() {
-        raft.timeline = Timeline::of_elections(&raft.elections, servers, *now);
+        raft.timeline = Remembered { elections: &raft.elections, gossip: &[], raft, servers, now: *now }.timeline();
     }
 }

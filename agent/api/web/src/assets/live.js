@@ -4,8 +4,8 @@
  * Holds the one live stream of a browser for all of its tabs, since browsers allow six connections to a host. Runs as
  * a shared worker or, where there is none, as the worker of one tab.
  *
- * A tab sends `{ stream }` to connect and `{ closed: true }` to leave. It gets `{ changed }` with the names of what
- * changed, `{ gone }` with the time since which the agent does not answer, and `{ back: true }` when it does again.
+ * A tab sends `{ stream }` to connect and `{ closed: true }` to leave. It gets `{ version }` with each event of the
+ * stream, and `{ gone }` with the time since which the agent does not answer.
  */
 
 /** The silence after which the stream counts as broken. The agent sends an event at least every ten seconds. */
@@ -34,14 +34,6 @@ function lost() {
   }
 }
 
-function heard() {
-  heardAt = Date.now();
-  if (goneSince > 0) {
-    goneSince = 0;
-    tell({ back: true });
-  }
-}
-
 function close() {
   source?.close();
   source = undefined;
@@ -52,7 +44,11 @@ function open() {
   heardAt = Date.now();
   const stream = new EventSource(address);
   source = stream;
-  stream.onopen = heard;
+  stream.onmessage = ({ data }) => {
+    heardAt = Date.now();
+    goneSince = 0;
+    tell({ version: data });
+  };
   stream.onerror = () => {
     lost();
     // The browser does not reconnect by itself after an error response, so open the stream again.
@@ -60,11 +56,6 @@ function open() {
       setTimeout(() => source === stream && open(), RETRY_MS);
     }
   };
-  stream.addEventListener("alive", heard);
-  stream.addEventListener("changed", (event) => {
-    heard();
-    tell({ changed: event.data.split(" ") });
-  });
 }
 
 // A paused agent or a cut network does not close the connection, so a long silence is the only sign of either.
@@ -90,10 +81,9 @@ function connect(event) {
       return;
     }
     tabs.add(tab);
-    if (!source || address !== data.stream) {
-      address = data.stream;
-      open();
-    }
+    // A new stream has the cookie of the latest sign-in, and begins with the version that this tab may have missed.
+    address = data.stream;
+    open();
     if (goneSince > 0) {
       tab.postMessage({ gone: goneSince });
     }

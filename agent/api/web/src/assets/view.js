@@ -121,6 +121,7 @@ function replace(fresh) {
     focused.focus({ preventScroll: true });
   }
   document.title = fresh.title;
+  texts["version"] = fresh.body.dataset["version"];
 }
 
 // The live stream
@@ -155,14 +156,34 @@ const stream = connect();
 const subscribe = () => stream.postMessage({ stream: texts["stream"] });
 const unsubscribe = () => stream.postMessage({ closed: true });
 
+/** The pause after a refresh, in multiples of its duration, so that a large page does not keep the agent busy. */
+const PAUSE_FACTOR = 2;
+let isBehind = false;
+let isCatchingUp = false;
+
+async function catchUp() {
+  isBehind = true;
+  if (isCatchingUp) {
+    return;
+  }
+  isCatchingUp = true;
+  while (isBehind) {
+    isBehind = false;
+    const start = performance.now();
+    await refresh();
+    await new Promise((resolve) => setTimeout(resolve, PAUSE_FACTOR * (performance.now() - start)));
+  }
+  isCatchingUp = false;
+}
+
 stream.onmessage = (/** @type {MessageEvent} */ { data }) => {
   if (data.gone) {
     showGone(data.gone);
-  } else if (data.back) {
-    hideGone();
-    refresh();
-  } else if (data.changed) {
-    refresh();
+    return;
+  }
+  hideGone();
+  if (data.version !== texts["version"]) {
+    catchUp();
   }
 };
 

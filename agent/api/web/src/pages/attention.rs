@@ -4,24 +4,25 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_store::list::{HealthCounts, ListOf, ListQuery, ListRows};
+use agent_store::list::{ListOf, ListPage, ListQuery, ListRows};
 use agent_store::query::Check;
 use futures_util::future::join_all;
 use maud::{Html, html};
 use shared_api::conditions::Conditions;
 use shared_cluster::markup::code_spans;
 use shared_diagnosis::Instances;
-use shared_diagnosis::attention::{Concern, blind_spot, nothing};
+use shared_diagnosis::attention::{Concern, ROWS_MAX, blind_spot, nothing};
 use shared_i18n::t;
 use tokio::time::timeout;
 
 use super::services::SHOWN;
-use crate::elements::{self, Age, health, marked, text};
+use crate::elements::{self, Age, health, marked, shown, text};
 use crate::reader::Reader;
 use crate::request::Scene;
 
-/// The most problems shown, and the most parts of one problem. The pages of nodes and services list all of them.
-const CONCERNS_MAX: usize = 30;
+/// The most problems outside the fold.
+const UNFOLDED_MAX: usize = 30;
+/// The most parts of one problem. The pages of nodes and services list all of them.
 const PARTS_MAX: usize = 50;
 /// How many of the least healthy services are read to find out whether they are down.
 const SERVICES_MAX: u32 = 200;
@@ -70,25 +71,33 @@ pub(super) async fn affected_services(reader: &Reader, failing: &[Arc<Check>]) -
     services
 }
 
-/// `checks` counts all checks by status; it is `None` if the state could not be read.
+/// `checks` has the worst checks that do not pass; it is `None` if the state could not be read.
 pub(super) fn panel(
     scene: &Scene<'_>,
     rows: &[Concern],
     conditions: Option<&Conditions>,
-    checks: Option<HealthCounts>,
+    checks: Option<&ListPage>,
 ) -> Html {
+    let (unfolded, folded) = rows.split_at(rows.len().min(UNFOLDED_MAX));
+    let table =
+        |rows: &[Concern]| html! { div .scroll { table { tbody { @for row in rows { (concern(scene, row)) } } } } };
+    let read = checks.map(|page| (page.rows.problems().len(), page.matched as usize));
     html! {
         section .panel aria-labelledby="attention" {
             header {
                 h2 #attention { (t!("Needs attention")) }
-                @if !rows.is_empty() { span { (rows.len()) } }
+                @if !rows.is_empty() { span { (rows.len()) @if rows.len() == ROWS_MAX { "+" } } }
                 span .more {
                     (t!("Checks")) " "
-                    @if let Some(counts) = checks { (health(counts)) } @else { span .faint { (t!("no data yet")) } }
+                    @if let Some(page) = checks { (health(page.counts)) } @else { span .faint { (t!("no data yet")) } }
                 }
             }
             @if rows.is_empty() { p .empty { (nothing(conditions)) } } @else {
-                div .scroll { table { tbody { @for row in rows.iter().take(CONCERNS_MAX) { (concern(scene, row)) } } } }
+                (table(unfolded))
+                @if !folded.is_empty() { details { summary { (elements::more(folded.len())) } (table(folded)) } }
+                @if let Some((count, total)) = read.filter(|(count, total)| count < total) {
+                    p .empty { (t!("made from the worst {count} of {total} checks that do not pass", count, total)) }
+                }
                 @if let Some(reason) = blind_spot(conditions) { p .empty { (reason) } }
             }
             (elements::partial(scene, SHOWN))
@@ -120,6 +129,7 @@ fn parts(scene: &Scene<'_>, parts: &[Concern]) -> Html {
             @for part in parts.iter().take(PARTS_MAX) {
                 div { (marked(part.mark, &part.what)) " " (subject(scene, part)) " " (code_spans::html(&text(&part.text))) }
             }
+            (elements::omitted(parts.len(), PARTS_MAX))
         }
     }
 }
@@ -127,8 +137,8 @@ fn parts(scene: &Scene<'_>, parts: &[Concern]) -> Html {
 fn subject(scene: &Scene<'_>, row: &Concern) -> Html {
     html! {
         @match &row.member {
-            Some(member) => a href=(scene.links.node(member)) { (text(&row.subject)) },
-            None => span { (text(&row.subject)) },
+            Some(member) => a href=(scene.links.node(member)) { (shown(&row.subject)) },
+            None => span { (shown(&row.subject)) },
         }
     }
 }

@@ -5,14 +5,15 @@ use std::collections::BTreeSet;
 use maud::{Html, html};
 use shared_cluster::election::{Election, OutageDuration};
 use shared_cluster::markup::timeline_svg;
-use shared_cluster::timeline::Timeline;
+use shared_cluster::timeline_inference::Remembered;
 use shared_cluster::wording::{election_text, outcome_word, vote_answer_word};
 use shared_events::VoteAnswer;
 use shared_i18n::t;
 use shared_text::format;
 use shared_time::WallTime;
 
-use crate::elements::{Clock, marked, text};
+use crate::cluster::Cluster;
+use crate::elements::{Clock, marked, member_link, shown, text};
 use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
 
 pub(crate) async fn page(request: PageRequest) -> PageResult {
@@ -32,8 +33,10 @@ fn draw(scene: &Scene<'_>) -> Html {
 /// The role of each server over time.
 pub(super) fn timeline(scene: &Scene<'_>) -> Html {
     let cluster = scene.cluster;
-    let now = scene.cluster.now;
-    let timeline = Timeline::of_elections(&cluster.elections, &cluster.servers, now);
+    let Cluster { elections, raft, servers, .. } = cluster;
+    let now = cluster.now;
+    let timeline =
+        Remembered { elections, gossip: &cluster.gossip_about_servers(scene.reader), raft, servers, now }.timeline();
     let start = WallTime::from_micros(now.micros().saturating_sub_unsigned(timeline.span_us(now)));
     html! { @if !timeline.is_empty() { (timeline_svg::svg(&timeline, start, now)) } }
 }
@@ -50,10 +53,10 @@ pub(super) fn table(scene: &Scene<'_>, count: usize) -> Html {
                 thead { tr {
                     th .number .tight scope="col" { "TERM" }
                     th .tight scope="col" { "AT" }
-                    th .tight scope="col" { "CANDIDATE" }
+                    th scope="col" { "CANDIDATE" }
                     th .wide scope="col" { "CAUSE" }
-                    @for voter in &voters { th .tight .rank-3 scope="col" { (text(voter)) } }
-                    th .number .tight scope="col" { "VOTES" }
+                    @for voter in &voters { th .tight .rank-3 scope="col" { (shown(voter)) } }
+                    th .number .tight .rank-1 scope="col" { "VOTES" }
                     th .tight scope="col" { "RESULT" }
                     th .number .tight scope="col" title=(t!("time in which no write succeeded")) { "NO WRITES" }
                 } }
@@ -68,11 +71,11 @@ fn row(scene: &Scene<'_>, election: &Election, voters: &BTreeSet<&str>) -> Html 
     html! {
         tr data-key={ (election.term) "/" (election.candidate) } {
             td .number .tight { (election.term) }
-            td .tight { (Clock(election.at)) }
-            th .tight scope="row" { a href=(scene.links.node(&election.candidate)) { (text(&election.candidate)) } }
+            td { (Clock(election.at)) }
+            th .name scope="row" { (member_link(scene, &election.candidate)) }
             td .wide { (text(&shared_cluster::wording::election_text::cause(&election.cause))) }
             @for voter in voters { td .tight .rank-3 { (vote(election.votes.get(*voter).copied())) } }
-            td .number .tight { (election_text::tally(election.granted_votes(), election.need)) }
+            td .number .tight .rank-1 { (election_text::tally(election.granted_votes(), election.need)) }
             td .tight { (marked(mark, word)) }
             td .number .tight { (outage(election.outage)) }
         }

@@ -10,7 +10,7 @@ use shared_lists::field::{Field, Kind, Row, RowField};
 use shared_lists::filter::Filter;
 use shared_lists::value::Value;
 
-use crate::elements::{self, Clock, Column, column, glyph, shown, text};
+use crate::elements::{self, Clock, Column, column, glyph, member_link, text};
 use crate::links::{ListAddress, ROWS, query};
 use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
 
@@ -133,7 +133,7 @@ pub(super) fn event_row(scene: &Scene<'_>, row: &Line) -> Html {
     html! {
         tr data-key=(event.id) {
             td .tight { (Clock(event.time)) }
-            td .tight .rank-1 { a href=(scene.links.node(&event.node)) { (shown(&event.node)) } }
+            td .tight .rank-1 { (member_link(scene, &event.node)) }
             td .tight .rank-2 { (event.body.kind()) }
             td .wide { (glyph(*mark)) " " (text(words)) @if *times > 1 { " " span .faint { (times) "x" } } }
         }

@@ -109,7 +109,11 @@ fn draw(scene: &Scene<'_>, query: &HistoryQuery, history: &History) -> Html {
             @if !is_key { nav .actions aria-label=(t!("Lists")) { (tabs(links, path, Some(query.view))) } }
         }
         @if !is_key { (elements::partial(scene, &[Resource::Key])) }
-        @if history.prefixes.is_empty() {
+        // The servers name only the histories that cover this name, and those below it that the token may read.
+        @if history.prefixes.is_empty() && !is_key && !scene.reader.reads_all_keys_below(path) {
+            @let hint = t!("Your token may not read all keys here, so it may not see their history.");
+            p { (marked(Mark::Unknown, scene.reader.why_hidden(hint))) }
+        } @else if history.prefixes.is_empty() {
             @let prefix = if folder.is_empty() { "PREFIX".to_owned() } else { key_argument(folder) };
             p {
                 (marked(Mark::Quiet, t!("The history is off here. To record changes from now on:")))

@@ -36,11 +36,19 @@ use super::request::{PageRequest, PageResult, Reply};
 use crate::failure::Failure;
 
 pub(super) struct Entry {
-    /// The keyboard shortcut that opens the page. Pages without one are left out of the navigation.
+    /// The keyboard shortcut that opens the page. A page without one belongs to the tab above it in [`PAGES`].
     pub(super) key: &'static str,
     pub(super) title: fn() -> &'static str,
     pub(super) path: &'static str,
     pub(super) handler: fn(PageRequest) -> BoxFuture<'static, PageResult>,
+}
+
+impl Entry {
+    /// The path of the tab that the navigation marks for this page.
+    pub(super) fn tab(&self) -> &'static str {
+        let mut upwards = PAGES.iter().rev().skip_while(|entry| entry.path != self.path);
+        upwards.find(|entry| !entry.key.is_empty()).map_or(self.path, |entry| entry.path)
+    }
 }
 
 macro_rules! pages {
@@ -50,8 +58,10 @@ macro_rules! pages {
 }
 
 pub(super) static PAGES: &[Entry] = pages![
+    ""  t!("Sign in"),   "sign-in"   => sign_in::page,
     "1" t!("Overview"),  ""          => overview::page,
     "2" t!("Nodes"),     "nodes"     => nodes,
+    ""  t!("Join"),      "join"      => join::page,
     "3" t!("Services"),  "services"  => services,
     "4" t!("Keys"),      "kv"        => keys,
     ""  t!("History"),   "history"   => history::page,
@@ -62,8 +72,6 @@ pub(super) static PAGES: &[Entry] = pages![
     ""  t!("Locks"),     "locks"     => sessions::locks,
     "8" t!("Access"),    "acls"      => acls::page,
     "9" t!("Datacenters"), "datacenters" => datacenters::page,
-    ""  t!("Sign in"),   "sign-in"   => sign_in::page,
-    ""  t!("Join"),      "join"      => join::page,
 ];
 
 /// Lists the path of each page below the datacenter, for tests that must cover all of them.

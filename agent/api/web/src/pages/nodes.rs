@@ -6,6 +6,7 @@ use std::sync::Arc;
 use agent_store::list::{ListOf, ListPage, ListQuery, ListedMember, ListedNode};
 use agent_store::query::Check;
 use agent_stream::snapshot::Key;
+use axum::http::StatusCode;
 use maud::{Html, html};
 use shared_acl::Resource;
 use shared_cluster::mark::Mark;
@@ -21,7 +22,6 @@ use shared_time::WallTime;
 use super::node_record::{maintenance, program, server};
 use crate::cluster::Cluster;
 use crate::elements::{self, Age, Column, cell, column, health, marked};
-use crate::failure::Failure;
 use crate::links::ListAddress;
 use crate::lists::list_of_no_state;
 use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
@@ -41,18 +41,14 @@ pub(crate) async fn page(request: PageRequest) -> PageResult {
     let address = request.list_address(&[]);
     let cluster = &request.cluster;
     let is_special = |it: &MemberState| it.status != MemberStatus::Alive || member::is_server(it);
-    let page = match request.reader.list(with_members(cluster, is_special), &address).await {
-        // If the state cannot be read, list the members of the gossip pool instead.
-        Err(Failure::NoState | Failure::TimedOut | Failure::Backend(_)) => {
-            list_of_no_state(with_members(cluster, |_| true), &address)
-        }
-        answered => answered?,
-    };
+    let listed = request.reader.list(with_members(cluster, is_special), &address).await;
+    let is_of_gossip = listed.as_ref().is_err_and(|failure| failure.status() == StatusCode::SERVICE_UNAVAILABLE);
+    let page = if is_of_gossip { list_of_no_state(with_members(cluster, |_| true), &address) } else { listed? };
     let since = changed_at(&request, page.rows.nodes());
     let drained = maintenance_checks(&request, page.rows.nodes()).await;
     View::new(move |scene| Drawn {
         title: t!("Nodes").to_owned(),
-        content: draw(scene, &address, &page, &since, &drained),
+        content: draw(scene, &address, &page, &since, &drained, is_of_gossip),
     })
     .reply()
 }
@@ -108,6 +104,7 @@ fn draw(
     page: &ListPage,
     since: &HashMap<String, WallTime>,
     drained: &HashMap<String, Arc<Check>>,
+    is_of_gossip: bool,
 ) -> Html {
     let rows = page.rows.nodes();
     html! {
@@ -121,7 +118,10 @@ fn draw(
             div .actions { a href=(scene.links.page(&["join"])) aria-keyshortcuts="J" { (t!("Join")) } }
         }
         (elements::filter(scene, &[Resource::Node], address, page, &elements::FilterHelp { example: "status!=alive or type=server", fields: NodeRow::fields() }))
-        (elements::table(COLUMNS, address, "status", rows.iter().map(|row| node_row(scene, row, since.get(&row.name), drained.get(&row.name)))))
+        @if is_of_gossip {
+            p { (marked(Mark::Unknown, t!("The catalog could not be read, so these are only the members of the gossip pool."))) }
+        }
+        (elements::table(COLUMNS, address, "status", rows.iter().map(|row| node_row(scene, row, since.get(&row.name), drained.get(&row.name), is_of_gossip))))
         @if rows.is_empty() { (elements::empty(scene, &[Resource::Node], page.total, t!("no nodes"))) }
         (elements::pager(address, page.matched))
     }
@@ -131,7 +131,13 @@ fn elements_query(status: &str) -> String {
     crate::links::query([("filter", &*format!("status={status}"))])
 }
 
-fn node_row(scene: &Scene<'_>, node: &ListedNode, since: Option<&WallTime>, drained: Option<&Arc<Check>>) -> Html {
+fn node_row(
+    scene: &Scene<'_>,
+    node: &ListedNode,
+    since: Option<&WallTime>,
+    drained: Option<&Arc<Check>>,
+    is_of_gossip: bool,
+) -> Html {
     let server = server(scene.cluster, &node.name);
     let reason = drained.map(|check| &*check.fields.notes);
     let row = NodeRow { role: server.map(wording::role_word), maintenance: reason, ..node.row() };
@@ -150,7 +156,7 @@ fn node_row(scene: &Scene<'_>, node: &ListedNode, since: Option<&WallTime>, drai
             td .tight .rank-1 { (cell(NodeRow::TYPE.of(&row))) }
             td .tight .rank-1 { (cell(NodeRow::ADDRESS.of(&row))) }
             td .number .tight .rank-2 {
-                @if elements::is_hidden(scene, &[Resource::Service], node.services) { "?" }
+                @if is_of_gossip || elements::is_hidden(scene, &[Resource::Service], node.services) { "?" }
                 @else { (format::count(node.services.into())) }
             }
             td .tight { (health(node.checks)) }

@@ -27,7 +27,7 @@ use shared_time::WallTime;
 
 use super::service::{history, recent_changes};
 use super::{attention, elections, events};
-use crate::elements::{first_line, glyph, marked, text};
+use crate::elements::{first_line, glyph, marked, member_link, text};
 use crate::request::{Drawn, PageRequest, PageResult, Reply, Scene, View};
 
 /// The number of rows in the overview's shorter lists.
@@ -132,7 +132,7 @@ fn draw(
 ) -> Html {
     survey.agents.push(own_facts(scene));
     let rows = concerns(scene, checks, members, unregistered, &survey);
-    let problems = attention::panel(scene, &rows, survey.conditions.as_ref(), checks.map(|page| page.counts));
+    let problems = attention::panel(scene, &rows, survey.conditions.as_ref(), checks.map(Arc::as_ref));
     let is_raft_calm = is_calm(scene.cluster.verdict(), &scene.cluster.raft, &scene.cluster.servers);
     html! {
         h1 .unseen { (t!("Overview")) }
@@ -182,7 +182,7 @@ fn server_row(scene: &Scene<'_>, row: &ServerRow) -> Html {
     html! {
         tr data-key=(row.id) {
             th .name scope="row" {
-                @if row.node.is_empty() { (text(row.name())) } @else { a href=(scene.links.node(&row.node)) { (text(row.name())) } }
+                (member_link(scene, row.name()))
             }
             td .rank-2 { (text(&row.address)) }
             td .tight { (marked(server_mark(row), role_word(row))) }

@@ -21,7 +21,7 @@ use crate::request::{Drawn, PageRequest, PageResult, Reply, Scene, View};
 
 const COLUMNS: &[Column] = &[
     column("NODE", "node", "name"),
-    column("ADDRESS", "address", "tight"),
+    column("ADDRESS", "address", ""),
     column("STATUS", "status", "tight"),
     column("CHECK", "", "wide"),
     column("SINCE", "", "number tight rank-3"),
@@ -73,7 +73,7 @@ fn instance(scene: &Scene<'_>, instance: &InstanceHealth, histories: &[CheckHist
     html! {
         tr data-key={ (row.node) "/" (row.id) } {
             th .name scope="row" { a href=(link) { (cell(InstanceRow::NODE.of(&row))) } }
-            td .tight { (cell(InstanceRow::ADDRESS.of(&row))) }
+            td { (cell(InstanceRow::ADDRESS.of(&row))) }
             td .tight { (marked(mark, &cell(InstanceRow::STATUS.of(&row)))) }
             td .wide {
                 @if deciding.is_some() {

@@ -7,6 +7,7 @@ use agent_backend::calls::login::{MethodList, RuleList};
 use maud::{Html, html};
 use shared_api::login::{AuthMethod, BindingRule};
 use shared_i18n::t;
+use shared_lists::filter::quote;
 
 use super::Kind;
 use crate::elements::text;
@@ -35,8 +36,8 @@ pub(super) async fn page(request: PageRequest) -> PageResult {
 }
 
 fn draw_method(scene: &Scene<'_>, method: &AuthMethod, rules: &[Arc<BindingRule>]) -> Html {
-    let tokens =
-        scene.links.page(&["acls", Kind::Token.path()]) + &query([("filter", &*format!("login={}", method.name))]);
+    let tokens = scene.links.page(&["acls", Kind::Token.path()])
+        + &query([("filter", &*format!("login={}", quote(&method.name)))]);
     html! {
         h2 { (text(&method.name)) " " span .tag { (text(&method.kind)) } }
         dl .facts {

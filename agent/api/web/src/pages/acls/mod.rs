@@ -7,6 +7,7 @@ mod dependents;
 mod form;
 mod methods;
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use agent_backend::calls::acl::{PolicyList, PolicyRead, RoleList, RoleRead, TokenList, TokenRead};
@@ -33,7 +34,7 @@ use crate::notices::Notice;
 use crate::request::{Drawn, PageRequest, PageResult, Reply, Scene, Submission, View};
 
 const TOKENS: &[Column] = &[
-    column("DESCRIPTION", "name", "name"),
+    column("TOKEN", "name", "name"),
     column("POLICIES", "policies", ""),
     column("ROLES", "roles", "rank-2"),
     column("EXPIRES", "expires", "tight rank-1"),
@@ -95,12 +96,16 @@ impl Kind {
 #[derive(Clone, Default)]
 struct Item {
     id: Uuid,
-    /// The name of a policy or role. For a token, its description, or its accessor ID if it has none.
+    /// The name of a policy or role. For a token, its `Name`, or else its description, or else its accessor ID.
     name: String,
+    /// The `Name` of a token, which most have not.
+    token_name: String,
     description: String,
     rules: String,
     datacenters: Vec<String>,
     policies: Vec<AclLink>,
+    /// The names of the policies that a token has through its roles. Only a list that is filtered by policy reads them.
+    role_policies: Vec<String>,
     roles: Vec<AclLink>,
     grants: AclGrants,
     /// The secret ID of a token; empty for a policy or role.
@@ -114,10 +119,12 @@ struct Item {
 impl From<AclTokenRow> for Item {
     fn from(AclTokenRow { token, policies, roles }: AclTokenRow) -> Self {
         let fields = token.fields.clone();
-        let name = if fields.description.is_empty() { fields.accessor.to_string() } else { fields.description.clone() };
+        let name = [&fields.name, &fields.description].into_iter().find(|text| !text.is_empty());
+        let name = name.map_or_else(|| fields.accessor.to_string(), String::clone);
         Self {
             id: fields.accessor,
             name,
+            token_name: fields.name,
             description: fields.description,
             policies,
             roles,
@@ -222,8 +229,12 @@ fn address(links: &Links, kind: Kind, id: Uuid, action: &str) -> String {
 
 async fn list(request: PageRequest, kind: Kind) -> PageResult {
     let address = request.list_address(&[]);
-    let all = read(&request, kind, None).await?;
+    let mut all = read(&request, kind, None).await?;
     let filter = Filter::of::<&Item>(&address.filter);
+    let fields = <&Item>::fields();
+    if kind == Kind::Token && (0..fields.len()).any(|at| fields[at] == ROLE_POLICIES && filter.names(at)) {
+        add_role_policies(&mut all, &read(&request, Kind::Role, None).await?);
+    }
     let total = u32::try_from(all.len()).unwrap_or(u32::MAX);
     let now = Now { at: request.cluster.now, utc_offset_s: 0 };
     let mut rows: Vec<&Item> = all.iter().filter(|item| filter.matches(now, &|at| item.value(at))).collect();
@@ -238,12 +249,24 @@ async fn list(request: PageRequest, kind: Kind) -> PageResult {
     .reply()
 }
 
+fn add_role_policies(tokens: &mut [Item], roles: &[Item]) {
+    let policies: HashMap<Uuid, &[AclLink]> = roles.iter().map(|role| (role.id, &role.policies[..])).collect();
+    for token in tokens {
+        let given = token.roles.iter().filter_map(|role| policies.get(&role.id).copied());
+        token.role_policies = given.flatten().map(|policy| policy.name.clone()).collect();
+    }
+}
+
+/// `policy=web` also finds the tokens that have this policy through a role.
+const ROLE_POLICIES: Field = Field::text(&["policy", "policies"]).unsearched();
+
 impl<'a> Row<'a> for &'a Item {
     const FIELDS: &'a [RowField<'a, Self>] = &[
         RowField::new(Field::text(&["name"]), |item| item.name.as_str().into()),
         RowField::new(Field::text(&["description"]), |item| Value::prose(item.description.as_str())),
         RowField::new(Field::text(&["id", "accessor"]), |item| item.id.to_string().into()),
         RowField::new(Field::text(&["policy", "policies"]), |item| link_names(&item.policies)),
+        RowField::new(ROLE_POLICIES, |item| Value::names(&item.role_policies)),
         RowField::new(Field::text(&["role", "roles"]), |item| link_names(&item.roles)),
         RowField::new(Field::text(&["service"]), |item| {
             Value::Names(item.grants.service_identities.iter().map(|identity| &*identity.service).collect())
@@ -296,7 +319,10 @@ fn draw_list(scene: &Scene<'_>, kind: Kind, address: &ListAddress, page: &ListPa
 fn draw_row(scene: &Scene<'_>, kind: Kind, row: &Item) -> Html {
     html! {
         tr data-key=(row.id) {
-            th .name scope="row" { a href=(self::address(scene.links, kind, row.id, "")) { (shown(&row.name)) } }
+            th .name scope="row" {
+                a href=(self::address(scene.links, kind, row.id, "")) { (shown(&row.name)) }
+                @if !row.token_name.is_empty() { div .identity { (text(&row.description)) } }
+            }
             @if kind != Kind::Token { td .rank-1 { (text(&row.description)) } }
             @if kind != Kind::Policy { td { (tags(scene, Kind::Policy, &row.policies)) } }
             @if kind == Kind::Token {
@@ -327,6 +353,7 @@ fn draw_item(scene: &Scene<'_>, kind: Kind, item: &Item) -> Html {
         }
         dl .facts {
             dt { @if kind == Kind::Token { "Accessor" } @else { "ID" } } dd .code { (item.id) }
+            @if !item.token_name.is_empty() { dt { (t!("Name")) } dd { (shown(&item.token_name)) } }
             @if !item.description.is_empty() { dt { (t!("Description")) } dd { (text(&item.description)) } }
             @if !item.secret.is_empty() { dt { (t!("Secret")) } dd { (secret(scene, &item.secret)) } }
             @if !item.policies.is_empty() { dt { (t!("Policies")) } dd { (tags(scene, Kind::Policy, &item.policies)) } }
