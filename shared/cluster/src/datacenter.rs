@@ -1,7 +1,8 @@
 //! The state of a datacenter in a federation, for the lists of datacenters and for the doctor.
 
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 use shared_i18n::t;
+use shared_lists::health::HealthCounts;
 use shared_text::format;
 
 use crate::mark::Mark;
@@ -24,8 +25,13 @@ pub struct Datacenter {
     /// The number of the datacenter's live servers in the WAN pool. Only a server can tell it.
     pub servers_alive: Option<usize>,
     pub acls: Option<Acls>,
-    /// The numbers of passing and of all instances of the service that was asked for.
-    pub instances: Option<(usize, usize)>,
+    /// The instances of the service that was asked for.
+    #[serde(serialize_with = "passing_and_all")]
+    pub instances: Option<HealthCounts>,
+}
+
+fn passing_and_all<S: Serializer>(instances: &Option<HealthCounts>, serializer: S) -> Result<S::Ok, S::Error> {
+    instances.map(|counts| (counts.passing, counts.total())).serialize(serializer)
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -65,7 +71,7 @@ impl Datacenter {
         self.reverse_error.as_ref().is_some_and(|reverse| reverse.is_empty() != self.error.is_empty())
     }
 
-    /// All that is known about the datacenter, in one line.
+    /// All that is known about the datacenter, in one line, with the mark of its worst part.
     pub fn summary(&self) -> (Mark, String) {
         let (mut mark, verdict) = if !self.error.is_empty() {
             (Mark::Warning, self.error.clone())
@@ -83,7 +89,12 @@ impl Datacenter {
                 t!("replication stalled: {cause}", cause)
             }
         });
-        let instances = self.instances.map(|(passing, all)| t!("{passing} of {all} instances pass", passing, all));
+        let of_service = self.instances.map_or(Mark::Good, Mark::from);
+        if mark == Mark::Good || of_service == Mark::Failed {
+            mark = of_service;
+        }
+        let instances =
+            self.instances.map(|it| t!("{passing} of {all} instances pass", passing = it.passing, all = it.total()));
         let tolerance = self.failure_tolerance.map(|count| t!("tolerates {count}", count));
         let parts = [instances, Some(verdict), self.round_trip_us.map(format::rtt), tolerance, acls];
         (mark, parts.into_iter().flatten().collect::<Vec<_>>().join(" · "))

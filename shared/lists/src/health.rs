@@ -89,6 +89,14 @@ impl HealthCounts {
     }
 }
 
+impl FromIterator<Health> for HealthCounts {
+    fn from_iter<I: IntoIterator<Item = Health>>(instances: I) -> Self {
+        let mut counts = Self::default();
+        instances.into_iter().for_each(|health| counts.count(health));
+        counts
+    }
+}
+
 /// The state of a whole service. It has failed only if it is down; with an instance left, it is degraded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ServiceState {

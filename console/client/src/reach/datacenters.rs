@@ -12,6 +12,7 @@ use shared_api::wan_address::wan_tag;
 use shared_client::{Client, Error, Settings};
 use shared_cluster::datacenter::{Acls, Datacenter};
 use shared_cluster::mark::Mark;
+use shared_lists::health::Health;
 use shared_text::format;
 use tokio::time::Instant;
 
@@ -48,9 +49,9 @@ pub fn read<'a>(
             let instances = async {
                 let path = Some(service).filter(|it| !it.is_empty()).map(|it| format!("/v1/health/service/{it}"))?;
                 let all: Vec<Value> = get(&path).query("stale", "").json().await.ok()?;
-                let is_passing =
-                    |it: &&Value| it["Checks"].as_array().into_iter().flatten().all(|it| it["Status"] == "passing");
-                Some((all.iter().filter(is_passing).count(), all.len()))
+                let health = |check: &Value| Health::parse(check["Status"].as_str().unwrap_or_default());
+                let worst = |instance: &Value| instance["Checks"].as_array()?.iter().map(health).min();
+                Some(all.iter().map(|instance| worst(instance).unwrap_or(Health::Passing)).collect())
             };
             let acls = async {
                 let status: Replication = get("/v1/acl/replication").json().await.ok()?;

@@ -121,8 +121,7 @@ impl Selection {
     ) -> Option<HealthCounts> {
         let selects = |filter: &Filter, it: &Placement<'_>| filter.matches(now, &|at| it.value(at - self.first));
         let count = |is_selected: &dyn Fn(&Placement<'_>) -> bool| {
-            let mut counts = HealthCounts::default();
-            instances.iter().filter(|it| is_selected(it)).for_each(|it| counts.count(it.health));
+            let counts: HealthCounts = instances.iter().filter(|it| is_selected(it)).map(|it| it.health).collect();
             Some(counts).filter(|counts| counts.total() > 0)
         };
         let admits = |(of_service, of_instances): &&(Filter, Filter)| {

@@ -6,18 +6,18 @@ use agent_backend::calls::acl::{PolicyList, RoleList, TokenList};
 use agent_backend::calls::health::ServiceHealth;
 use agent_backend::{Backend, Consistency, ReadOptions};
 use agent_runtime::clock;
-use agent_store::command::CheckStatus;
-use agent_store::query::InstanceHealth;
+use agent_store::list::instance_row;
 use futures_util::future::{join_all, try_join3};
 use maud::html;
 use shared_api::acl::Replication;
 use shared_cluster::datacenter::{Acls, Datacenter};
+use shared_cluster::mark::Mark;
 use shared_i18n::t;
 use tokio::time::timeout;
 use uuid::Uuid;
 
-use crate::blocked::Blocked;
-use crate::elements::{marked, text};
+use super::services::SHOWN;
+use crate::elements::{marked, partial, shown};
 use crate::failure::Failure;
 use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
 
@@ -25,17 +25,16 @@ use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
 
 pub(super) async fn page(request: PageRequest) -> PageResult {
-    let service = request.query.iter().find(|(name, _)| name == "service").map(|(_, value)| value.trim().to_owned());
+    let service = request.parameter("service").unwrap_or_default().trim().to_owned();
     let backend = &request.reader.backend;
-    let service = service.unwrap_or_default();
     let blocked = &request.web.blocked;
     let is_service_blocked = !service.is_empty() && blocked.service(&service);
     if is_service_blocked || blocked.path("catalog/datacenters") || blocked.path("operator/raft/configuration") {
         return Err(Failure::Blocked);
     }
-    let names = backend.datacenters().await?;
-    let all = join_all(names.iter().map(|name| ask(backend.clone().in_datacenter(name), &service, blocked))).await;
-    let draw = move |_: &Scene<'_>| {
+    let names = timeout(ANSWER_TIME_MAX, backend.datacenters()).await.map_err(|_| Failure::TimedOut)??;
+    let all = join_all(names.iter().map(|name| ask(&request, name, &service))).await;
+    let draw = move |scene: &Scene<'_>| {
         let content = html! {
             h1 { (t!("Datacenters")) }
             form .dialog method="get" {
@@ -45,22 +44,34 @@ pub(super) async fn page(request: PageRequest) -> PageResult {
             dl .facts {
                 @for one in &all {
                     @let (mark, summary) = one.summary();
-                    dt { (text(&one.name)) } dd { (marked(mark, &text(&summary))) }
+                    dt { (shown(&one.name)) }
+                    dd {
+                        (marked(mark, &summary))
+                        @if !service.is_empty() && one.error.is_empty() && one.instances.is_none() {
+                            " " (marked(Mark::Unknown, &t!("the instances of {service} are not known", service)))
+                        }
+                    }
                 }
             }
+            @if !service.is_empty() { (partial(scene, SHOWN)) }
         };
         Drawn { title: t!("Datacenters").to_owned(), content }
     };
     View::new(draw).reply()
 }
 
-async fn ask(backend: Backend, service: &str, blocked: &Blocked) -> Datacenter {
+async fn ask(request: &PageRequest, name: &str, service: &str) -> Datacenter {
+    let backend = request.reader.backend.clone().in_datacenter(name);
+    let blocked = &request.web.blocked;
     let mut found = Datacenter { name: backend.datacenter().to_owned(), ..Datacenter::default() };
     let start = clock::now();
     match timeout(ANSWER_TIME_MAX, backend.raft_peers(Consistency::Stale)).await {
         Ok(Ok(raft)) => found.leader = raft.leader,
         Ok(Err(error)) => return Datacenter { error: error.origin().to_string(), ..found },
-        Err(elapsed) => return Datacenter { error: elapsed.to_string(), ..found },
+        Err(_) => {
+            let error = request.say(|| t!("no answer within {seconds} s", seconds = ANSWER_TIME_MAX.as_secs()));
+            return Datacenter { error, ..found };
+        }
     }
     found.round_trip_us = clock::now().since(start).as_micros().try_into().ok();
     // The details are read under a time limit, and those that have not arrived by then are shown as unknown.
@@ -68,8 +79,8 @@ async fn ask(backend: Backend, service: &str, blocked: &Blocked) -> Datacenter {
         if !service.is_empty()
             && let Ok(reply) = backend.call(ServiceHealth::of(service), ReadOptions::STALE).await
         {
-            let is_passing = |it: &&InstanceHealth| it.checks.iter().all(|it| it.fields.status == CheckStatus::Passing);
-            found.instances = Some((reply.answer.iter().filter(is_passing).count(), reply.answer.len()));
+            found.instances =
+                Some(reply.answer.iter().map(|it| instance_row(&it.node, &it.service, it).health()).collect());
         }
         if backend.has_access_control()
             && !blocked.path("acl/replication")
