@@ -3,8 +3,17 @@
 use serde_json::json;
 
 use super::access_control::{MASTER, start_with};
+use super::live::{ask, write};
+use super::markup::{all_between, between, row_keys};
 use super::proxy::send;
 use crate::support::{eventually, scratch, simulate};
+
+/// The first text of each cell of a row, without the glyph of its mark.
+fn cell_texts(row: &str) -> Vec<&str> {
+    let is_word = |text: &&str| text.chars().any(|c| c.is_ascii_alphanumeric());
+    let cells = row.split("<t").skip(1);
+    cells.map(|cell| all_between(cell, ">", "<").into_iter().find(is_word).unwrap_or_default().trim()).collect()
+}
 
 #[test]
 fn shown_words_addresses_tags_and_names_are_found() {
@@ -27,10 +36,7 @@ fn shown_words_addresses_tags_and_names_are_found() {
     }
     let show =
         |page: &str, filter: &str| ask(&format!("GET /ui/dc1/{page}filter={}", shared_go::url::query(filter)), "").body;
-    let rows = |page: &str, filter: &str| -> Vec<String> {
-        let body = show(page, filter);
-        body.split("<tr data-key=\"").skip(1).filter_map(|row| Some(row.split_once('"')?.0.to_owned())).collect()
-    };
+    let rows = |page: &str, filter: &str| row_keys(&show(page, filter));
     eventually("the leader", || rows("nodes?", "status=leader"), |rows| rows.len() == 1);
     for (page, filter, expected) in [
         ("services?", "status!=passing", &["db", "web"][..]),
@@ -40,13 +46,59 @@ fn shown_words_addresses_tags_and_names_are_found() {
         ("services/web?", "10.9.0.2:7102 status=maint", &["n2/web"]),
         ("services/web?sort=address&", "", &["n2/web", "n1/web"]),
         ("services/db?", "[FD00::A]:7102", &["n3/db"]),
+        ("nodes?", "status=maint", &["n2"]),
+        ("nodes?sort=address&", "type=external", &["n2", "n1", "n3"]),
         ("kv/?", "\"name \"", &["name "]),
     ] {
         assert_eq!(rows(page, filter), expected, "{page} {filter}");
+    }
+    for (page, fields) in [
+        ("nodes?", &["node", "status", "type", "address", "services", "", "agent"][..]),
+        ("services?", &["service", "status", "instances"]),
+        ("services/web?", &["node", "address", "status"]),
+        ("services/db?", &["node", "address", "status"]),
+        ("acls/tokens?", &["name", "policy"]),
+    ] {
+        for row in all_between(&show(page, ""), "<tr data-key=\"", "</tr>") {
+            let (key, _) = row.split_once('"').expect("a key");
+            let cells =
+                fields.iter().zip(cell_texts(row)).filter(|(field, text)| !field.is_empty() && !text.is_empty());
+            for filter in cells.map(|(field, text)| format!("{field}=\"{text}\"")) {
+                assert!(rows(page, &filter).iter().any(|found| found == key), "{page} {filter}");
+            }
+        }
     }
     assert!(show("services?", "node=n1 or node=n2").contains("degraded"));
     assert!(show("kv/?", "").contains("&quot;name &quot;"));
     assert!(!show("services?", "traefik.n3=true").contains("unknown field"));
     assert!(show("services?", "stauts=down").contains("unknown field stauts; fields: service status"));
     assert!(show("services?", "service>a").contains("service is text"));
+}
+
+#[test]
+fn names_that_differ_in_blanks_look_different_and_no_problem_is_left_out() {
+    simulate!();
+    let dir = scratch();
+    let agent = start_with(&dir, &[]);
+    let show = |page: &str| ask(&agent, MASTER, &format!("GET /ui/{page}"), "").body;
+    for number in 0..49 {
+        let name = if number == 0 { "a  b".to_owned() } else { format!("s{number}") };
+        // Different outputs keep the problems apart.
+        let output =
+            format!("{} is broken", char::from(b'a' + number % 26).to_string().repeat(usize::from(number) + 3));
+        let check = json!({ "CheckID": name, "Name": name, "ServiceID": name, "Status": "critical", "Output": output });
+        let body = json!({ "Node": name, "Address": "10.9.0.1", "Service": { "Service": name }, "Check": check });
+        write(&agent, MASTER, "catalog/register", &body);
+    }
+    write(&agent, MASTER, "session/create", &json!({ "Name": "a  b", "Node": "a  b", "Checks": [], "NodeChecks": [] }));
+    write(&agent, MASTER, "acl/token", &json!({ "Description": "a  b" }));
+    for page in ["", "dc1/nodes", "dc1/services", "dc1/services/a%20%20b", "dc1/sessions", "dc1/acls/tokens"] {
+        let page = show(page);
+        assert!(page.contains(r">&quot;a \u{20}b&quot;<") && !page.contains(">a  b<"), "{page}");
+    }
+    let overview = show("");
+    let panel = between(&overview, "Needs attention</h2>", "</section>");
+    let count: usize = between(panel, "<span>", "<").parse().expect("a number");
+    assert!(count >= 49 && panel.contains(&format!("and {} more", count - 30)), "{panel}");
+    assert_eq!(row_keys(panel).len(), count);
 }

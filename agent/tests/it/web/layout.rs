@@ -6,11 +6,12 @@ use super::shop::{FAILING_NODE, Shop};
 const PHONE: u32 = 375;
 const TABLET: u32 = 768;
 const DESKTOP: u32 = 1440;
-const OVERFLOW: &str = include_str!("overflow.js");
+/// Scripts that each return a list of faults.
+const CHECKS: [&str; 2] = [include_str!("overflow.js"), include_str!("misplaced.js")];
 
 #[test]
 #[ignore = "needs a browser"]
-fn no_page_is_wider_than_the_screen_or_speaks_of_a_token_before_the_sign_in() {
+fn every_page_fits_the_screen_in_line_and_speaks_of_no_token_before_the_sign_in() {
     let browser = Browser::start("en");
     let shop = Shop::start();
     let paths = shop.pages();
@@ -27,8 +28,9 @@ fn no_page_is_wider_than_the_screen_or_speaks_of_a_token_before_the_sign_in() {
         shop.open(&browser, path);
         for width in [PHONE, TABLET, DESKTOP] {
             browser.emulate(width, 800, "light");
-            let too_wide = browser.run(OVERFLOW);
-            found.extend(too_wide.as_array().expect("a list").iter().map(|it| format!("/{path} at {width}: {it}")));
+            for faults in CHECKS.map(|script| browser.run(script)) {
+                found.extend(faults.as_array().expect("a list").iter().map(|it| format!("/{path} at {width}: {it}")));
+            }
         }
     }
     assert!(found.is_empty(), "{}", found.join("\n"));

@@ -20,7 +20,12 @@ fn pages_fit_the_screen_in_both_colour_schemes() {
     for (width, height) in SIZES {
         for scheme in ["light", "dark"] {
             browser.emulate(*width, *height, scheme);
-            for (name, path) in [("overview", ""), ("services", "dc1/services"), ("node", node.as_str())] {
+            for (name, path) in [
+                ("overview", ""),
+                ("services", "dc1/services"),
+                ("node", node.as_str()),
+                ("elections", "dc1/elections"),
+            ] {
                 shop.open(&browser, path);
                 browser.wait_for("QUORUM OK");
                 // Wait until no value is `?`: before the leader's first report, a follower does not know the servers'
