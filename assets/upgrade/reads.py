@@ -13,6 +13,7 @@ MODES = ("", "?index=1&near=_agent", "?consistent", "?consistent&index=1")
 # The first read after a write gets new rows from a server, and the second only a confirmation.
 REPEATS = 2
 REFUSED = 403
+NOT_IMPLEMENTED = 501
 
 type Rows = dict[str, list[str]]
 
@@ -31,6 +32,7 @@ def in_mixed_cluster(old: str, new: str) -> Iterator[str | None]:
                 transfer_leadership(cluster, leader)
                 case = f"client {client}, leader {cluster.programs[leader]}"
                 yield from (text and f"{case}: {text}" for text in change_and_read(cluster))
+                yield from (text and f"{case}: {text}" for text in refuse_check_and_set(cluster, new))
 
 
 def transfer_leadership(cluster: ReleaseCluster, name: str) -> None:
@@ -59,6 +61,17 @@ def change_and_read(cluster: ReleaseCluster) -> Iterator[str | None]:
     cluster.call("DELETE", f"acl/token/{token['AccessorID']}")
     yield from read(cluster, "a deleted token", token["SecretID"], REFUSED)
     cluster.call("DELETE", f"acl/policy/{policy}")
+
+
+def refuse_check_and_set(cluster: ReleaseCluster, new: str) -> Iterator[str | None]:
+    """The earlier server cannot compare the index of a policy, so each later agent must refuse the write."""
+    policy = cluster.put("acl/policy", reader_policy("a"))
+    path = f"acl/policy/{policy['ID']}"
+    for host in (host for host in HOSTS if cluster.programs[host] == new):
+        status, body = cluster.request(f"{path}?cas={policy['ModifyIndex']}", host, reader_policy("b"), None)
+        yield None if status == NOT_IMPLEMENTED else f"?cas at {host} has got {status} {body!r}"
+    yield None if cluster.get(path)["Rules"] == policy["Rules"] else "a refused ?cas has changed the policy"
+    cluster.call("DELETE", path)
 
 
 def reader_policy(*nodes: str) -> dict[str, str]:

@@ -29,7 +29,7 @@ fn arguments(dir: &Path, datacenter: &str, primary: Option<&str>) -> Vec<String>
     own.into_iter().chain(primary.map(|address| format!("-retry-join-wan={address}"))).collect()
 }
 
-fn ours(dir: &Path, datacenter: &str, primary: Option<&str>) -> Agent {
+pub(crate) fn ours(dir: &Path, datacenter: &str, primary: Option<&str>) -> Agent {
     let home = dir.join(datacenter);
     let mut more = arguments(dir, datacenter, primary);
     std::fs::create_dir(&home).unwrap();
@@ -42,7 +42,7 @@ fn ours(dir: &Path, datacenter: &str, primary: Option<&str>) -> Agent {
     server
 }
 
-fn theirs(dir: &Path, datacenter: &str, primary: Option<&str>) -> RealConsul {
+pub(crate) fn theirs(dir: &Path, datacenter: &str, primary: Option<&str>) -> RealConsul {
     let more = arguments(dir, datacenter, primary);
     let server = RealConsul::start_with(&program(), &more.iter().map(String::as_str).collect::<Vec<_>>());
     wait_for_access_control(&server.address());
@@ -62,7 +62,7 @@ fn wait_for_copy(secondary: &str, token: &Value) {
 }
 
 /// Creates a token that may write keys, through the secondary.
-fn writer(secondary: &str) -> Value {
+pub(crate) fn writer(secondary: &str) -> Value {
     let policy = json!({"Name": "keys", "Rules": r#"key_prefix "" { policy = "write" }"#});
     eventually("a policy", || ask(secondary, ROOT, "PUT /v1/acl/policy", &policy), |answer| answer.0 == 200);
     let token = as_root(secondary, "PUT /v1/acl/token", &json!({"Policies": [{"Name": "keys"}]}));

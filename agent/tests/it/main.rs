@@ -15,6 +15,7 @@ mod bad_input;
 mod bootstrap_snapshot;
 mod broken_replies;
 mod catalog;
+mod check_and_set;
 mod checks;
 mod client_swarm;
 mod cloud_join;

@@ -33,6 +33,7 @@ mod plans;
 mod printed_commands;
 mod pseudo_terminal;
 mod pty;
+mod racing_writer;
 mod random_plans;
 mod recording;
 mod rehearsal;

@@ -24,7 +24,7 @@ use crate::pseudo_terminal::eventually;
 const NODE: &str = "srv-1";
 const PUBLIC_KEY: &str = "-----BEGIN PUBLIC KEY-----\nMFkwEwYHKoZIzj0CAQYIKoZIzj0DAQcDQgAERgZahjJOqQuHGW8GV1emh1/ZFJbX\nhrNC4zFlcodLZeu8H+KGBiOojF/K6HDFDTBi9LX5YcuNFn9C2eCCNfk6VQ==\n-----END PUBLIC KEY-----\n";
 
-fn operator(kind: AgentKind) -> Operator {
+pub(crate) fn operator(kind: AgentKind) -> Operator {
     let agent = if kind == AgentKind::HashiCorp { DevAgent::start_consul(NODE) } else { DevAgent::start_as(NODE, "") };
     let mut scenario = fixture::three();
     scenario.impact = None;
@@ -34,13 +34,13 @@ fn operator(kind: AgentKind) -> Operator {
 }
 
 impl Operator {
-    fn run(&mut self, command: &str) {
+    pub(crate) fn run(&mut self, command: &str) {
         self.press(":");
         self.fill(command, "enter");
     }
 
     /// Saves the editor's document with these fields replaced.
-    fn save_fields(&mut self, fields: &Value) {
+    pub(crate) fn save_fields(&mut self, fields: &Value) {
         let mut document: Value = serde_json::from_str(&self.editor).expect("the editor has JSON");
         for (name, value) in fields.as_object().expect("an object") {
             document[name] = value.clone();
@@ -50,7 +50,7 @@ impl Operator {
 
     /// Confirms in the form that the dialog asks for, and expects the outcome.
     #[track_caller]
-    fn confirm(&mut self, outcome: &str) {
+    pub(crate) fn confirm(&mut self, outcome: &str) {
         match self.scenario.model.form().map(|form| form.confirmation.clone()) {
             Some(Confirmation::Words(words)) => self.fill(&words, "enter"),
             _ => self.press("y"),
@@ -64,7 +64,7 @@ impl Operator {
     }
 }
 
-fn jwt_method(name: &str) -> Value {
+pub(crate) fn jwt_method(name: &str) -> Value {
     json!({"Name": name, "Type": "jwt", "Config": {"JWTValidationPubKeys": [PUBLIC_KEY]}})
 }
 

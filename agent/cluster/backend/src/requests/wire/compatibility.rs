@@ -49,6 +49,7 @@ mod tests {
         let peer = |id: &str| RaftPeer { id: id.to_owned(), node: id.to_owned(), address: String::new(), voter: true };
         let format_of = |id: &str| formats[usize::from(id == "c")];
         let checked = check_servers(8, "a", &["a", "b", "c"].map(peer), format_of);
+        assert!(checked.as_ref().err().is_none_or(Error::is_unsupported));
         let text = checked.map_or_else(|error| error.to_string(), |()| String::new());
         assert_eq!(text.trim_start_matches("not every server of this cluster supports this request: "), expected);
     }
@@ -60,5 +61,6 @@ mod tests {
         check([Some(7), Some(7)], "upgrade b, c");
         check([Some(8), None], "start or remove c, whose version is unknown");
         check([Some(7), None], "upgrade b; start or remove c, whose version is unknown");
+        assert!(unsupported("b").passed(1).is_unsupported());
     }
 }
