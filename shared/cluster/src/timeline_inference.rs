@@ -5,7 +5,7 @@ use shared_events::{MemberStatus, VoteAnswer};
 use shared_time::WallTime;
 
 use crate::election::{Election, ElectionLog, OutageDuration, Outcome};
-use crate::raft::{Leader, ObservedRaft};
+use crate::raft::{Leader, ObservedRaft, SILENCE_MS};
 use crate::server::ServerRow;
 use crate::timeline::{Phase, Timeline};
 
@@ -76,9 +76,9 @@ impl<'a> Remembered<'a> {
             Leader::None { since: Some(since) } | Leader::Unseen { since: Some(since) } => Some(since),
             _ if self.raft.has_leader() => None,
             _ => {
-                let failures = self.gossip.iter().filter(|it| is_unreachable(it.status)).map(|it| it.at);
-                let last_silence = self.servers.iter().filter_map(|row| row.down_since).max().or(failures.max());
-                last_silence.max(self.wins().next_back().map(|election| election.until))
+                let silent = self.servers.iter().filter(|row| row.progress.contact_ms > Some(SILENCE_MS));
+                let last_answer = silent.filter_map(|row| row.progress.answered_at).max()?;
+                Some(self.wins().next_back().map_or(last_answer, |election| election.until.max(last_answer)))
             }
         }
     }
@@ -211,10 +211,6 @@ fn outage_start(election: &Election) -> Option<WallTime> {
 
 fn took_part(election: &Election, node: &str) -> bool {
     election.candidate == node || matches!(election.votes.get(node), Some(VoteAnswer::Granted | VoteAnswer::Refused))
-}
-
-fn is_unreachable(status: MemberStatus) -> bool {
-    matches!(status, MemberStatus::Suspect | MemberStatus::Failed)
 }
 
 fn leader_at(timeline: &Timeline, at: WallTime) -> Option<String> {
