@@ -35,7 +35,9 @@ fn pages_follow_another_datacenter_and_never_take_it_for_their_own() {
     await_line("dc2", &is_well);
 
     register(&far, "web", "critical");
-    await_line("dc2", &|line| !line.starts_with('●') && line.contains("0 of 1 instances pass"));
+    await_line("dc2", &|line| line.starts_with('✖') && line.contains("0 of 1 instances pass"));
+    register(&far, "web", "warning");
+    await_line("dc2", &|line| line.starts_with('▲') && line.contains("0 of 1 instances pass"));
     await_line("dc1", &is_well);
     for (user, tabs) in users.iter().zip(&browsers) {
         let services = tabs.page(SERVICES);

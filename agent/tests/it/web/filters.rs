@@ -4,15 +4,12 @@ use serde_json::json;
 
 use super::access_control::{MASTER, start_with};
 use super::live::{ask, write};
-use super::markup::{all_between, between, row_keys};
 use super::proxy::send;
+use crate::support::web::Element;
 use crate::support::{eventually, scratch, simulate};
 
-/// The first text of each cell of a row, without the glyph of its mark.
-fn cell_texts(row: &str) -> Vec<&str> {
-    let is_word = |text: &&str| text.chars().any(|c| c.is_ascii_alphanumeric());
-    let cells = row.split("<t").skip(1);
-    cells.map(|cell| all_between(cell, ">", "<").into_iter().find(is_word).unwrap_or_default().trim()).collect()
+pub(super) fn row_keys(within: &Element) -> Vec<String> {
+    within.all("tr").into_iter().filter_map(|row| row.attribute("data-key")).map(str::to_owned).collect()
 }
 
 #[test]
@@ -36,7 +33,7 @@ fn shown_words_addresses_tags_and_names_are_found() {
     }
     let show =
         |page: &str, filter: &str| ask(&format!("GET /ui/dc1/{page}filter={}", shared_go::url::query(filter)), "").body;
-    let rows = |page: &str, filter: &str| row_keys(&show(page, filter));
+    let rows = |page: &str, filter: &str| row_keys(&Element::parse(&show(page, filter)));
     eventually("the leader", || rows("nodes?", "status=leader"), |rows| rows.len() == 1);
     for (page, filter, expected) in [
         ("services?", "status!=passing", &["db", "web"][..]),
@@ -59,10 +56,11 @@ fn shown_words_addresses_tags_and_names_are_found() {
         ("services/db?", &["node", "address", "status"]),
         ("acls/tokens?", &["name", "policy"]),
     ] {
-        for row in all_between(&show(page, ""), "<tr data-key=\"", "</tr>") {
-            let (key, _) = row.split_once('"').expect("a key");
-            let cells =
-                fields.iter().zip(cell_texts(row)).filter(|(field, text)| !field.is_empty() && !text.is_empty());
+        for row in Element::parse(&show(page, "")).without(".glyph").all("tbody tr") {
+            let key = row.attribute("data-key").expect("a key");
+            // The name of a node is followed by the reason of its maintenance.
+            let texts = row.elements().map(|cell| cell.first("a").unwrap_or(cell).text());
+            let cells = fields.iter().zip(texts).filter(|(field, text)| !field.is_empty() && !text.is_empty());
             for filter in cells.map(|(field, text)| format!("{field}=\"{text}\"")) {
                 assert!(rows(page, &filter).iter().any(|found| found == key), "{page} {filter}");
             }
@@ -96,9 +94,9 @@ fn names_that_differ_in_blanks_look_different_and_no_problem_is_left_out() {
         let page = show(page);
         assert!(page.contains(r">&quot;a \u{20}b&quot;<") && !page.contains(">a  b<"), "{page}");
     }
-    let overview = show("");
-    let panel = between(&overview, "Needs attention</h2>", "</section>");
-    let count: usize = between(panel, "<span>", "<").parse().expect("a number");
-    assert!(count >= 49 && panel.contains(&format!("and {} more", count - 30)), "{panel}");
+    let overview = Element::parse(&show(""));
+    let panel = overview.first("[aria-labelledby=attention]").expect("the panel");
+    let count: usize = panel.text_of("header span").parse().expect("a number");
+    assert!(count >= 49 && panel.text().contains(&format!("and {} more", count - 30)), "{}", panel.text());
     assert_eq!(row_keys(panel).len(), count);
 }

@@ -9,9 +9,9 @@ use serde_json::json;
 use super::access_control::{MASTER, sign_in, start};
 use super::browser::Browser;
 use super::cluster::page;
-use super::markup::between;
 use super::proxy::send;
 use crate::support::single_server::{ACCESSOR, ACL, SECRET, client, server_with_acls};
+use crate::support::web::Visitor;
 use crate::support::{Agent, Answer, eventually, own_address, scratch, simulate, within};
 
 const AGENT_TOKEN: &str = r#"-hcl=acl { tokens { agent = "root" } }"#;
@@ -48,8 +48,9 @@ fn any_write_soon_gives_the_pages_a_new_version() {
     let dirs = [scratch(), scratch()];
     let server = server_with_acls(dirs[0].path());
     let client = client(dirs[1].path(), &server, &["-ui", ACL, AGENT_TOKEN]);
+    let root = Visitor::at(&client.http()).with_token("root");
     let version =
-        || between(&ask(&client, "root", "GET /ui/dc1/acls/roles", "").body, "data-version=\"", "\"").to_owned();
+        || root.open("/ui/dc1/acls/roles").document.first("body")?.attribute("data-version").map(str::to_owned);
     for (path, body) in [
         ("kv/a", json!(1)),
         ("acl/policy", json!({ "Name": "web" })),
@@ -100,9 +101,10 @@ fn a_stream_follows_from_the_join_of_its_client_to_the_end_of_its_token() {
     write(&server, "root", "kv/a", &json!(1));
     assert_eq!(versions.next(), "withheld");
     for path in agent_web::page_paths() {
-        let page = ask(&client, SECRET, &format!("GET /ui/dc1/{path}"), "").body;
-        assert!(between(&page, "<main", "</main>").contains("it was deleted or has expired"), "{path}: {page}");
-        assert!(page.contains("does not update itself until") && !page.contains("may not"), "{path}: {page}");
+        let page = Visitor::at(&client.http()).with_token(SECRET).open(&format!("/ui/dc1/{path}"));
+        assert!(page.text().contains("it was deleted or has expired"), "{page:?}");
+        let all = page.document.text();
+        assert!(all.contains("does not update itself until") && !all.contains("may not"), "{page:?}");
     }
 }
 

@@ -3,9 +3,10 @@
 use serde_json::json;
 
 use super::access_control::{MASTER, start};
+use super::filters::row_keys;
 use super::live::{ask, write};
-use super::markup::{between, row_keys};
 use crate::support::single_server::{ACCESSOR, SECRET};
+use crate::support::web::{Element, Visitor};
 use crate::support::{scratch, simulate};
 
 #[test]
@@ -41,17 +42,17 @@ fn a_policy_is_used_by_the_tokens_of_its_roles_and_a_token_has_its_name() {
     simulate!();
     let dir = scratch();
     let agent = start(&dir);
-    let show = |path: &str| ask(&agent, MASTER, &format!("GET {path}"), "").body;
+    let user = Visitor::at(&agent.http()).with_token(MASTER);
     let policy = write(&agent, MASTER, "acl/policy", &json!({ "Name": "web" })).json();
     write(&agent, MASTER, "acl/role", &json!({ "Name": "deployers", "Policies": [{ "Name": "web" }] }));
     let roles = json!([{ "Name": "deployers" }]);
     let token = json!({ "AccessorID": ACCESSOR, "Name": "ci-runner", "Description": "builds", "Roles": roles });
     write(&agent, MASTER, "acl/token", &token);
 
-    let page = show(&format!("/ui/dc1/acls/policies/{}", policy["ID"].as_str().expect("an ID")));
-    let users = show(between(&page, "Used by</dt><dd><a href=\"", "\""));
-    assert_eq!(row_keys(&users), [ACCESSOR], "{users}");
-    assert!(users.contains(">ci-runner<") && users.contains(">builds<"), "{users}");
-    assert_eq!(row_keys(&show("/ui/dc1/acls/tokens?filter=name%3Dci-runner")), [ACCESSOR]);
-    assert!(show(&format!("/ui/dc1/acls/tokens/{ACCESSOR}")).contains("<dt>Name</dt><dd>ci-runner<"));
+    let page = user.open(&format!("/ui/dc1/acls/policies/{}", policy["ID"].as_str().expect("an ID")));
+    let users = user.follow(&page, "Tokens");
+    assert_eq!(row_keys(&users.document), [ACCESSOR], "{users:?}");
+    assert!(users.row("ci-runner").is_some_and(|row| row.contains("builds")), "{users:?}");
+    assert_eq!(row_keys(&user.open("/ui/dc1/acls/tokens?filter=name%3Dci-runner").document), [ACCESSOR]);
+    assert_eq!(user.follow(&users, "ci-runner").fact("Name").map(Element::text).as_deref(), Some("ci-runner"));
 }
