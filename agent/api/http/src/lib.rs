@@ -18,6 +18,7 @@ pub use self::endpoints::table::endpoints;
 pub use self::handler::access::header_token;
 pub use self::handler::context;
 pub use self::handler::memory_budget::MemoryBudget;
+pub use self::handler::response::OutcomeUnknown;
 pub use self::routing::api::{Api, Caller, Routes};
 pub use self::routing::relay::handler as relay_handler;
 pub use self::routing::router::Ui;

@@ -16,6 +16,7 @@ const ASSETS: &[(&str, &str, &str)] = &[
     ("style.css", "text/css; charset=utf-8", include_str!("assets/style.css")),
     ("view.js", "text/javascript; charset=utf-8", include_str!("assets/view.js")),
     ("morph.js", "text/javascript; charset=utf-8", include_str!("assets/morph.js")),
+    ("forms.js", "text/javascript; charset=utf-8", include_str!("assets/forms.js")),
     ("live.js", "text/javascript; charset=utf-8", include_str!("assets/live.js")),
     ("icon.svg", "image/svg+xml", include_str!("assets/icon.svg")),
 ];

@@ -27,21 +27,17 @@ pub(super) struct Head<'a> {
     /// The number of checks in each status; `None` if the state could not be read.
     pub(super) problems: Option<HealthCounts>,
     pub(super) notice: Option<Notice>,
-    /// Whether the page answers a submitted form. Fetching its URL again would then show a different page.
-    pub(super) is_answer: bool,
     pub(super) language: Language,
 }
 
 /// Draws the document in the language of the reader.
 pub(super) fn draw(head: &Head<'_>, view: View) -> String {
     with_language(head.language, || {
-        let web = &head.reader.web;
-        let agent = &web.agent;
+        let agent = &head.reader.web.agent;
         let scene = Scene {
             reader: head.reader,
             links: head.links,
             cluster: head.cluster,
-            token: &web.token,
             port: agent.port,
             is_https: agent.is_https,
             has_wan: agent.server,
@@ -67,7 +63,7 @@ fn document(head: &Head<'_>, title: &str, content: &Html) -> Html {
                 script type="module" src=(links.asset("view.js")) {}
             }
             body data-now=(now) data-version=(head.reader.version()) data-stream={ (links.root) "live" }
-                data-worker=(links.asset("live.js")) data-answer[head.is_answer] {
+                data-worker=(links.asset("live.js")) {
                 div #gone .gone role="alert" hidden {
                     (marked(Mark::Failed, t!("The agent does not answer since"))) " " time .clock {} ". "
                     (t!("This page comes back by itself."))
@@ -117,7 +113,7 @@ fn navigation(head: &Head<'_>) -> Html {
                 }
             } }
             @if reader.has_access_control() {
-                a href=(links.page(&["sign-in"])) aria-current=[(tab == Some("sign-in")).then_some("page")] { (if reader.is_signed_in() { t!("Token") } else { t!("Sign in") }) }
+                a href=(links.sign_in()) aria-current=[(tab == Some("sign-in")).then_some("page")] { (if reader.is_signed_in() { t!("Token") } else { t!("Sign in") }) }
             }
         }
     }

@@ -3,6 +3,8 @@
 use axum::http::StatusCode;
 use shared_i18n::t;
 
+use super::form::Refusal;
+
 /// Why a page cannot be shown.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Failure {
@@ -27,6 +29,9 @@ pub(super) enum Failure {
     NoState,
     #[error("no answer in time")]
     TimedOut,
+    /// A submitted form has not made its change.
+    #[error(transparent)]
+    Refused(#[from] Refusal),
     #[error(transparent)]
     Backend(agent_backend::Error),
 }
@@ -63,6 +68,7 @@ impl Failure {
     pub(super) fn status(&self) -> StatusCode {
         match self {
             Self::NotFound(_) => StatusCode::NOT_FOUND,
+            Self::Refused(_) => StatusCode::CONFLICT,
             Self::InvalidParameter(_) => StatusCode::BAD_REQUEST,
             Self::Denied(_) | Self::TokenEnded | Self::Blocked => StatusCode::FORBIDDEN,
             Self::Backend(error) if error.is_denied() => StatusCode::FORBIDDEN,
@@ -76,6 +82,7 @@ impl Failure {
     pub(super) fn words(&self) -> (&'static str, String) {
         match self {
             Self::NotFound(text) => (t!("Not found"), text.clone()),
+            Self::Refused(refusal) => (t!("Not available"), refusal.to_string()),
             Self::InvalidParameter(name) => {
                 (t!("Invalid address"), t!("The parameter {name} is missing or invalid.", name))
             }

@@ -62,6 +62,7 @@ struct Web {
     agent: Context,
     blocked: blocked::Blocked,
     token: form::Token,
+    repeats: form::Repeats,
     cookie_secret: cookie::OwnSecret,
     lists: lists::Cache,
     live: live::Live,
@@ -73,7 +74,8 @@ pub fn routes(agent: Context) -> axum::Router {
     let live = live::Live::new(&agent);
     let web = Arc::new(Web {
         blocked: blocked::Blocked(agent.block_endpoints.clone()),
-        token: form::Token::random(&agent.node_name),
+        token: form::Token::random(),
+        repeats: form::Repeats::default(),
         cookie_secret: cookie::OwnSecret::random(),
         agent,
         lists: lists::Cache::default(),

@@ -13,6 +13,8 @@ pub(super) struct Links {
     /// The path of the web UI, with a slash at both ends.
     pub(super) root: String,
     pub(super) datacenter: String,
+    /// The address of the page that is being drawn, with its query.
+    pub(super) here: String,
 }
 
 impl Links {
@@ -42,18 +44,33 @@ impl Links {
         self.page(&["sessions", id])
     }
 
-    /// The page of a folder or, with an action such as `edit`, of a key.
-    pub(super) fn key(&self, key: &str, action: Option<&str>) -> String {
-        let mut address = format!("{}/", self.page(&["kv"]));
-        // The slashes of a key separate folders.
-        address += &key.split('/').map(segment).collect::<Vec<_>>().join("/");
-        if let Some(action) = action {
-            if !key.is_empty() && !key.ends_with('/') {
-                address.push('/');
-            }
-            address += action;
+    /// The page for signing in, which then returns to this one.
+    pub(super) fn sign_in(&self) -> String {
+        let page = self.page(&["sign-in"]);
+        if self.here.starts_with(&page) { self.here.clone() } else { page + &query([("to", self.here.as_str())]) }
+    }
+
+    /// Whether an address is that of a page of this agent, and so no other site's.
+    pub(super) fn is_own(&self, address: &str) -> bool {
+        // Browsers read a backslash as a slash, and skip blanks and control characters.
+        let is_plain = address.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\');
+        is_plain && address.starts_with(&self.root) && !address.starts_with("//")
+    }
+
+    /// The page of a key with the action `edit` or `delete`. With any other action or none, a page of a folder.
+    pub(super) fn key(&self, name: &str, action: Option<&str>) -> String {
+        let is_key = matches!(action, Some("edit" | "delete"));
+        let path = if is_key { name } else { name.strip_suffix('/').unwrap_or(name) };
+        // Browsers and proxies remove such parts from a path, which would then name another key.
+        let has_odd_part = path.split('/').any(|part| matches!(part, "" | "." | ".."));
+        let mut parts = vec!["kv"];
+        if !has_odd_part {
+            parts.extend(path.split('/'));
+        } else if !name.is_empty() {
+            parts.push(path);
         }
-        address
+        parts.push(action.unwrap_or_default());
+        self.page(&parts)
     }
 
     /// The latest versions of a key, or writes below a prefix.
@@ -139,7 +156,7 @@ mod tests {
     use super::*;
 
     fn links() -> Links {
-        Links { root: "/ui/".to_owned(), datacenter: "dc1".to_owned() }
+        Links { root: "/ui/".to_owned(), datacenter: "dc1".to_owned(), here: String::new() }
     }
 
     #[test]
@@ -152,6 +169,18 @@ mod tests {
         assert_eq!(links.key("a/b c", Some("edit")), "/ui/dc1/kv/a/b%20c/edit");
         assert_eq!(links.key("a/", Some("create")), "/ui/dc1/kv/a/create");
         assert_eq!(links.key("", Some("create")), "/ui/dc1/kv/create");
+        assert_eq!(links.key("a/b/", Some("delete")), "/ui/dc1/kv/a%2Fb%2F/delete");
+        assert_eq!(links.key("a/../b", Some("edit")), "/ui/dc1/kv/a%2F..%2Fb/edit");
+        assert_eq!(links.key("a//", None), "/ui/dc1/kv/a%2F/");
+    }
+
+    #[test]
+    fn no_address_of_another_site_is_an_own_one() {
+        let links = Links { root: "/".to_owned(), ..links() };
+        assert!(links.is_own("/dc1/kv/?filter=a%20b"));
+        for address in ["", "http://a.test/", "//a.test", "/\\a.test", "/\t/a.test", "javascript:1"] {
+            assert!(!links.is_own(address), "{address}");
+        }
     }
 
     #[test]

@@ -28,7 +28,7 @@ const PAGES_MAX: NonZeroUsize = NonZeroUsize::new(64).expect("not 0");
 /// removed.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(15 * 60);
 /// How long a page waits for the state. A server that has no state yet would answer only once there is a leader.
-const READ_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(2);
 /// The most reads for one page of a list that has blocked keys. Each returns up to 500 rows, the limit of the store.
 const READS_MAX: usize = 200;
 

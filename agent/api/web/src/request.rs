@@ -2,20 +2,25 @@
 
 use std::sync::Arc;
 
+use agent_backend::ReadOptions;
 use agent_http::Caller;
 use axum::http::StatusCode;
 use maud::Html;
 use shared_i18n::{Language, with_language};
+use tokio::time::timeout;
 
 use super::Web;
+use super::blocked::PageRead;
 use super::cluster::Cluster;
 use super::failure::Failure;
-use super::form::{Fields, Token};
+use super::form::Submission;
 use super::links::{Links, ListAddress};
+use super::lists::READ_TIMEOUT;
 use super::notices::Notice;
 use super::reader::Reader;
 
 /// A request for a page of this agent's datacenter.
+#[derive(Clone)]
 pub(super) struct PageRequest {
     pub(super) web: Arc<Web>,
     pub(super) reader: Arc<Reader>,
@@ -27,29 +32,8 @@ pub(super) struct PageRequest {
     /// The decoded segments of the path behind the page's own.
     pub(super) tail: Vec<String>,
     pub(super) query: Vec<(String, String)>,
-    pub(super) submission: Submission,
-}
-
-/// The form that a request carries.
-pub(super) enum Submission {
-    /// The request only asks for the page, and carries no form.
-    None,
-    /// A form that this process drew, so its change may be made.
-    Genuine(Fields),
-    /// A form without this process's anti-forgery token, such as one from before a restart or from another agent. Its
-    /// change must not be made; its fields only fill a fresh form.
-    Stale(Fields),
-}
-
-impl Submission {
-    /// Returns the node whose agent drew the submitted form, if a load balancer has sent the form to this agent
-    /// instead.
-    pub(super) fn other_agent(&self, token: &Token) -> Option<&str> {
-        match self {
-            Self::Stale(fields) => fields.other_agent(token),
-            Self::None | Self::Genuine(_) => None,
-        }
-    }
+    /// The form that the request carries. Pages use it through a [`Form`](super::form::Form).
+    pub(super) submission: Option<Arc<Submission>>,
 }
 
 /// The data that every page is drawn with.
@@ -57,7 +41,6 @@ pub(super) struct Scene<'a> {
     pub(super) reader: &'a Reader,
     pub(super) links: &'a Links,
     pub(super) cluster: &'a Cluster,
-    pub(super) token: &'a Token,
     /// The port on which others reach the pages of this agent, and probably those of other agents too.
     pub(super) port: u16,
     /// Whether `port` serves HTTPS.
@@ -68,7 +51,6 @@ pub(super) struct Scene<'a> {
 /// A page that is ready to be drawn. Drawing is deferred until the data for the document's header is known.
 pub(super) struct View {
     pub(super) status: StatusCode,
-    pub(super) notice: Option<Notice>,
     pub(super) draw: Box<dyn FnOnce(&Scene<'_>) -> Drawn + Send>,
 }
 
@@ -110,6 +92,17 @@ impl PageRequest {
         ListAddress::new(&self.query, others)
     }
 
+    /// Reads the state with its index: from the leader if a change is about to be made, and otherwise from any server.
+    pub(super) async fn read_with_index<C: PageRead>(
+        &self,
+        call: C,
+    ) -> Result<agent_backend::Reply<C::Reply>, Failure> {
+        self.web.blocked.admit(&call)?;
+        let is_changing = self.submission.as_ref().is_some_and(|submission| submission.may_apply());
+        let options = if is_changing { ReadOptions::default() } else { ReadOptions::STALE };
+        Ok(timeout(READ_TIMEOUT, self.reader.backend.call(call, options)).await.map_err(|_| Failure::TimedOut)??)
+    }
+
     /// Makes a text in the reader's language.
     pub(super) fn say<T>(&self, text: impl FnOnce() -> T) -> T {
         with_language(self.language, text)
@@ -117,15 +110,20 @@ impl PageRequest {
 
     /// Redirects to `address`, which will show this result.
     pub(super) fn done(&self, address: &str, notice: Notice) -> Reply {
+        Reply::SeeOther(self.with_notice(address, notice))
+    }
+
+    /// Returns the address at which a page shows this result.
+    pub(super) fn with_notice(&self, address: &str, notice: Notice) -> String {
         let number = self.web.notices.add(notice);
         let separator = if address.contains('?') { '&' } else { '?' };
-        Reply::SeeOther(format!("{address}{separator}notice={number}"))
+        format!("{address}{separator}notice={number}")
     }
 }
 
 impl View {
     pub(super) fn new(draw: impl FnOnce(&Scene<'_>) -> Drawn + Send + 'static) -> Self {
-        Self { status: StatusCode::OK, notice: None, draw: Box::new(draw) }
+        Self { status: StatusCode::OK, draw: Box::new(draw) }
     }
 
     pub(super) fn reply(self) -> PageResult {

@@ -1,6 +1,7 @@
-//! The routes of the web UI: finds the page of an address, checks the secret of forms, and adds the headers that
+//! The routes of the web UI: finds the page of an address, passes it a submitted form, and adds the headers that
 //! protect the pages.
 
+use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,20 +19,19 @@ use axum::middleware::map_response;
 use axum::response::Response;
 use axum::routing::get;
 use axum::{Extension, Router};
+use futures_util::FutureExt as _;
 use percent_encoding::percent_decode_str;
-use shared_cluster::mark::Mark;
-use shared_i18n::{Language, t, with_language};
+use shared_i18n::{Language, t};
 use tokio::time::timeout;
 
 use super::cluster::Cluster;
 use super::cookie::Seal;
 use super::failure::Failure;
-use super::form::Fields;
-use super::links::Links;
-use super::notices::Notice;
+use super::form::{self, Fields};
+use super::links::{self, Links};
 use super::pages::{self, PAGES};
 use super::reader::Reader;
-use super::request::{Drawn, PageRequest, Reply, Submission, View};
+use super::request::{Drawn, PageRequest, Reply, View};
 use super::{Web, assets, document};
 
 /// The Content-Security-Policy of all pages. It forbids requests to other hosts, inline scripts and styles, and
@@ -81,7 +81,7 @@ async fn asset(Path((hash, name)): Path<(String, String)>) -> Response {
 }
 
 async fn show(State(web): State<Arc<Web>>, Extension(caller): Extension<Caller>, parts: Parts) -> Response {
-    page(web, caller, parts, Submission::None).await
+    page(web, caller, parts, None).await
 }
 
 async fn submit(
@@ -93,22 +93,23 @@ async fn submit(
     let Ok(Ok(body)) = timeout(FORM_TIMEOUT, Bytes::from_request(request, &())).await else {
         return plain(StatusCode::PAYLOAD_TOO_LARGE, "The form is too large or was not received: nothing was changed.");
     };
-    let fields = Fields::parse(&body);
-    let submission = if fields.has(&web.token) { Submission::Genuine(fields) } else { Submission::Stale(fields) };
-    page(web, caller, parts, submission).await
+    page(web, caller, parts, Some(Fields::parse(&body))).await
 }
 
-async fn page(web: Arc<Web>, api: Caller, parts: Parts, submission: Submission) -> Response {
+async fn page(web: Arc<Web>, api: Caller, parts: Parts, fields: Option<Fields>) -> Response {
     let Some(segments) = segments(&web.agent.path, parts.uri.path()) else {
         return plain(StatusCode::NOT_FOUND, "not found");
     };
     let language = language(&parts.headers);
-    let query = form_urlencoded::parse(parts.uri.query().unwrap_or_default().as_bytes()).into_owned().collect();
+    let query: Vec<(String, String)> =
+        form_urlencoded::parse(parts.uri.query().unwrap_or_default().as_bytes()).into_owned().collect();
     let seal = seal(&web, &api, &parts.headers);
     let reader = Arc::new(Reader::of(&web, &seal, &parts.headers).await);
     let path = web.agent.path.clone();
+    let links =
+        Links { root: path.clone(), datacenter: web.agent.datacenter.clone(), here: here(parts.uri.path(), &query) };
     let audited = api.audit(&reader.backend, &parts).await;
-    let mut answering = futures_util::FutureExt::boxed(answer(reader, api, segments, query, submission, language));
+    let mut answering = answer(reader, api, links, segments, query, fields, language).boxed();
     if let Some(audited) = &audited {
         answering = audited.observe(answering);
     }
@@ -139,74 +140,73 @@ enum Answered {
 async fn answer(
     reader: Arc<Reader>,
     api: Caller,
+    links: Links,
     mut segments: Vec<String>,
     query: Vec<(String, String)>,
-    submission: Submission,
+    fields: Option<Fields>,
     language: Language,
 ) -> Answered {
     let web = Arc::clone(&reader.web);
-    let links = Links { root: web.agent.path.clone(), datacenter: web.agent.datacenter.clone() };
     let cluster = Arc::new(Cluster::observe(&reader, clock::wall()));
     let datacenter = segments.remove(0);
     let page = segments.first().map_or("", String::as_str);
     let entry = PAGES.iter().find(|entry| entry.path == page);
-    let is_stale = matches!(submission, Submission::Stale(_));
-    let other_agent = submission.other_agent(&web.token).map(str::to_owned);
-    let is_answer = !matches!(submission, Submission::None);
     let notice = query.iter().find(|(name, _)| name == "notice").and_then(|(_, number)| web.notices.find(number));
     let tail = segments.into_iter().skip(1).collect();
     let is_own = datacenter.is_empty() || datacenter == web.agent.datacenter;
-    let page = async {
-        match entry {
-            _ if !is_own => Err(pages::unknown_datacenter(&datacenter, &web.agent.datacenter, language)),
-            Some(entry) => {
-                if !is_answer && entry.path != "sign-in" {
-                    reader.require_token()?;
-                }
-                let web = Arc::clone(&web);
-                let links = links.clone();
-                let cluster = Arc::clone(&cluster);
-                let reader = Arc::clone(&reader);
-                (entry.handler)(PageRequest { web, reader, api, links, cluster, language, tail, query, submission })
-                    .await
-            }
-            None => Err(pages::unknown_page(language)),
+    let handler = |request: PageRequest| match entry {
+        _ if !is_own => ready(Err(pages::unknown_datacenter(&datacenter, &web.agent.datacenter, language))).boxed(),
+        Some(entry)
+            if entry.path != "sign-in"
+                && let Err(failure) = reader.require_token() =>
+        {
+            ready(Err(failure)).boxed()
         }
+        Some(entry) => (entry.handler)(request),
+        None => ready(Err(pages::unknown_page(language))).boxed(),
     };
-    let (result, problems) = tokio::join!(page, reader.problem_counts());
+    let request = PageRequest {
+        web: Arc::clone(&web),
+        reader: Arc::clone(&reader),
+        api,
+        links: links.clone(),
+        cluster: Arc::clone(&cluster),
+        language,
+        tail,
+        query,
+        submission: None,
+    };
+    let page = async {
+        let Some(fields) = fields else { return (handler(request).await, None) };
+        let (result, submission) = form::receive(request, fields, &handler).await;
+        (result, Some(submission))
+    };
+    let ((result, submission), problems) = tokio::join!(page, reader.problem_counts());
     let view = match result {
         Ok(Reply::View(view)) => view,
         Ok(Reply::SeeOther(to)) => return Answered::SeeOther(to),
         Ok(Reply::Token { to, secret }) => return Answered::Token { to, secret },
         Err(failure) => failed(failure),
     };
-    let notice = if is_stale {
-        let text = with_language(language, || stale_form_text(other_agent.as_deref(), &web.agent.node_name));
-        Some(Notice { mark: Mark::Warning, text })
-    } else {
-        view.notice.clone().or(notice)
+    let view = match submission {
+        Some(submission) => submission.complete(view),
+        None => view,
     };
-    let status = if other_agent.is_some() { StatusCode::MISDIRECTED_REQUEST } else { view.status };
+    let status = view.status;
     let reader = &*reader;
     let links = &links;
     let cluster = &*cluster;
-    let head = document::Head { reader, links, cluster, page: entry, problems, notice, is_answer, language };
+    let head = document::Head { reader, links, cluster, page: entry, problems, notice, language };
     let mut response = Response::new(Body::from(document::draw(&head, view)));
     *response.status_mut() = status;
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/html; charset=utf-8"));
     Answered::Page(response)
 }
 
-fn stale_form_text(other_agent: Option<&str>, own: &str) -> String {
-    match other_agent {
-        Some(node) => t!(
-            "Nothing was changed: this form is from {node}, but {own} received it. Use the address of {node}, or sticky sessions in the load balancer.",
-            node,
-            own
-        ),
-        None => t!("Nothing was changed: this form is from before the agent's last start. Check it and send it again.")
-            .to_owned(),
-    }
+/// Returns the address of a page, without the result of the change that has led to it.
+fn here(path: &str, query: &[(String, String)]) -> String {
+    let pairs = query.iter().filter(|(name, _)| name != "notice").map(|(name, value)| (name.as_str(), value.as_str()));
+    format!("{path}{}", links::query(pairs).trim_end_matches('?'))
 }
 
 /// The decoded segments of a path below the web UI's own.
@@ -238,7 +238,7 @@ fn failed(failure: Failure) -> View {
                 p .faint { (scene.reader.why_hidden(t!("Or your token may not read it."))) }
             }
             @if lacks_permission {
-                p { a .button href=(scene.links.page(&["sign-in"])) { (t!("Sign in")) } }
+                p { a .button href=(scene.links.sign_in()) { (t!("Sign in")) } }
             }
         };
         Drawn { title: heading.to_owned(), content }

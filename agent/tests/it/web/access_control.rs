@@ -83,7 +83,7 @@ fn a_token_decides_what_the_pages_show() {
 
     let secret = create_token(&browser, &agent);
     browser.open(&page(&agent, "dc1/sign-in"));
-    browser.click("form:has([name=sign-out]) button");
+    browser.click("button[name=sign-out]");
     browser.wait_for("Sign in");
     sign_in(&browser, &secret);
     browser.wait_for("your token may not read the state of the servers");

@@ -67,7 +67,7 @@ fn no_page_shows_or_changes_a_blocked_key() {
     assert_eq!(show(&agent, "history?key=app/a").status, 200);
 
     let form = hidden_fields(&show(&agent, "kv/app/delete-folder"));
-    assert!(ask(&agent, "POST /ui/dc1/kv/app/delete-folder", &format!("{form}confirm=app/")).body.contains(BLOCKED));
+    assert!(ask(&agent, "POST /ui/dc1/kv/app/delete-folder", &format!("{form}confirm=app")).body.contains(BLOCKED));
     assert!(ask(&agent, "POST /ui/dc1/kv/create", &format!("{form}name=hush/4&value=v")).body.contains("blocked"));
     assert_eq!(ask(&agent, "GET /v1/kv/app/a", "").status, 200);
 }

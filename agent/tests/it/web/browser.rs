@@ -12,6 +12,8 @@ use tempfile::TempDir;
 use crate::support::{eventually, http_request, reserve_core, scratch};
 
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
+/// The pause within a double click.
+const CLICK_PAUSE_MS: u64 = 120;
 /// The name under which WebDriver returns an element.
 const ELEMENT: &str = "element-6066-11e4-a52e-4f735466cecf";
 /// The flags of Chromium. Without them it would look for updates and contact other hosts.
@@ -144,6 +146,28 @@ impl Browser {
     #[track_caller]
     pub(crate) fn click(&self, selector: &str) {
         self.act(("css selector", selector), "click", &json!({}));
+        self.wait_for_answer();
+    }
+
+    /// Clicks twice in one place, as fast as people do.
+    #[track_caller]
+    pub(crate) fn double_click(&self, selector: &str) {
+        let find = format!("const it = document.querySelector({selector:?}); it?.scrollIntoView(); return it");
+        let element = eventually(selector, || self.run(&find), |element| !element.is_null());
+        let click = [json!({ "type": "pointerDown", "button": 0 }), json!({ "type": "pointerUp", "button": 0 })];
+        let place = [json!({ "type": "pointerMove", "origin": element, "x": 0, "y": 0, "duration": 0 })];
+        let steps = [&place[..], &click, &[json!({ "type": "pause", "duration": CLICK_PAUSE_MS })], &click].concat();
+        let actions = json!([{ "type": "pointer", "id": "mouse", "actions": steps }]);
+        self.command("POST", "/actions", &json!({ "actions": actions }));
+        self.wait_for_answer();
+    }
+
+    /// Waits until no form is being sent. WebDriver itself waits only for a form that is sent without the script.
+    #[track_caller]
+    pub(crate) fn wait_for_answer(&self) {
+        let query = json!({ "using": "css selector", "value": "form[aria-busy]" });
+        let busy = || self.send(&format!("POST {}/elements", self.session), &query);
+        eventually("the answer to a form", busy, |forms| *forms == json!([]));
     }
 
     /// Follows the link with this text.
@@ -159,12 +183,24 @@ impl Browser {
         self.act(("css selector", selector), "value", &json!({ "text": text }));
     }
 
+    /// The text in a field; `None` if the page has no such field.
+    pub(crate) fn value(&self, selector: &str) -> Option<String> {
+        self.run(&format!("return document.querySelector({selector:?})?.value")).as_str().map(str::to_owned)
+    }
+
     /// Presses keys wherever the focus is.
     #[track_caller]
     pub(crate) fn press(&self, keys: &str) {
-        let strokes = keys
-            .chars()
-            .flat_map(|key| ["keyDown", "keyUp"].map(|kind| json!({ "type": kind, "value": key.to_string() })));
+        self.press_slowly(keys, Duration::ZERO);
+    }
+
+    /// Like [`Self::press`], with a pause after each key.
+    #[track_caller]
+    pub(crate) fn press_slowly(&self, keys: &str, pause: Duration) {
+        let strokes = keys.chars().flat_map(|key| {
+            let [down, up] = ["keyDown", "keyUp"].map(|kind| json!({ "type": kind, "value": key.to_string() }));
+            [down, up, json!({ "type": "pause", "duration": pause.as_millis() })]
+        });
         let actions = json!([{ "type": "key", "id": "keys", "actions": strokes.collect::<Vec<_>>() }]);
         self.command("POST", "/actions", &json!({ "actions": actions }));
     }

@@ -23,19 +23,19 @@ fn keys_are_created_changed_and_deleted() {
     browser.follow("New key");
     browser.fill("#name", "a/b c");
     browser.fill("#value", "one\ntwo\n");
-    browser.click("main button");
+    browser.double_click("main button");
     browser.wait_for("a/b c was written");
     let value = || agent.get("/v1/kv/a/b%20c?raw").body;
     assert_eq!(value(), "one\ntwo\n");
     browser.follow("a/");
     browser.follow("b c");
-    assert_eq!(browser.run("return document.querySelector('textarea').value"), "one\ntwo\n");
+    assert_eq!(browser.value("#value").as_deref(), Some("one\ntwo\n"));
 
     // Somebody else writes the key while the form is open. The typed text stays.
     browser.fill("#value", "mine");
     agent.put("/v1/kv/a/b%20c", "theirs");
     browser.click("main button");
-    browser.wait_for("somebody else changed a/b c meanwhile");
+    browser.wait_for("somebody else has changed this meanwhile");
     assert!(browser.text().contains("theirs"), "{}", browser.text());
     assert_eq!(
         (value().as_str(), browser.run("return document.querySelector('textarea').value")),
@@ -46,16 +46,17 @@ fn keys_are_created_changed_and_deleted() {
     assert_eq!(value(), "mine");
 
     browser.follow("Delete");
+    browser.click("input[name=confirm]");
     browser.click("main button");
     browser.wait_for("a/b c was deleted");
     assert_eq!(agent.get("/v1/kv/a/b%20c").status, 404);
-    // Deleting a folder requires typing its name.
-    for key in ["x/1", "x/2/3"] {
-        agent.put(&format!("/v1/kv/{key}"), "");
+    // Deleting a large folder requires typing its name.
+    for number in 10..21 {
+        agent.put(&format!("/v1/kv/x/{number}/a"), "");
     }
     browser.open(&page(&agent, "dc1/kv/x/"));
     browser.follow("Delete folder");
-    browser.fill("#confirm", "x");
+    browser.fill("#confirm", "y");
     browser.click("main button");
     browser.wait_for("Nothing was changed");
     // The message about the refusal must stay when a live update refreshes the page.
@@ -65,7 +66,11 @@ fn keys_are_created_changed_and_deleted() {
     agent.put("/v1/kv/x/4", "");
     browser.wait_for("1 check");
     assert!(browser.text().contains("Nothing was changed"), "{}", browser.text());
-    browser.fill("#confirm", "x/");
+    browser.fill("#confirm", "x");
+    browser.click("main button");
+    browser.wait_for("keys to delete: 12");
+    assert_eq!(agent.get("/v1/kv/x/4").status, 200, "a key that came later is not deleted unseen");
+    browser.fill("#confirm", "x");
     browser.click("main button");
     browser.wait_for("x/ was deleted");
     assert_eq!(agent.get("/v1/kv/?keys").json(), json!([]));
@@ -85,7 +90,7 @@ fn members_join_are_forced_out_and_leave() {
     // Nothing listens on port 1.
     browser.fill("#address", &format!("127.0.0.1:1 {}", server.address));
     browser.click("main button");
-    browser.wait_for(&format!("joined through {}; 127.0.0.1:1: refused: 500", server.address));
+    browser.wait_for(&format!("joined through {}; 127.0.0.1:1: ", server.address));
     browser.wait_for("srv-3");
 
     // Leave and maintenance act on the node's own agent, so the pages of others link to it.

@@ -70,7 +70,7 @@ fn a_deleted_folder_is_found_and_restored_as_previewed() {
     browser.click("input[name=confirm]");
     agent.put("/v1/kv/app/late", "");
     browser.click("main button");
-    browser.wait_for("has changed since the preview");
+    browser.wait_for("somebody else has changed this meanwhile");
     browser.wait_for("keys to delete: 1");
     assert_eq!(agent.get("/v1/kv/app/port").status, 404);
     confirm();
@@ -114,12 +114,12 @@ fn a_client_shows_and_restores_only_the_keys_of_the_token() {
     let dialog = deployer(&format!("GET {address}"), "");
     let post = format!("POST {address}");
     let confirmed = |names| fields(&dialog, names) + "confirm=yes";
-    check(&deployer(&post, &fields(&dialog, &["token", "cas"])), 200, "Nothing was changed");
-    check(&deployer(&post, &confirmed(&["cas"])), 200, "Nothing was changed");
-    check(&deployer(&post, &confirmed(&["token"])), 200, "invalid cas");
-    check(&send(&cluster.client, "", &post, &confirmed(&["token", "cas"])), 403, "Not signed in");
+    check(&deployer(&post, &fields(&dialog, &["token", "version", "cas"])), 200, "Nothing was changed");
+    check(&deployer(&post, &confirmed(&["version", "cas"])), 200, "Nothing was changed");
+    check(&deployer(&post, &confirmed(&["token", "version"])), 200, "invalid cas");
+    check(&send(&cluster.client, "", &post, &confirmed(&["token", "version", "cas"])), 403, "Not signed in");
     assert_eq!(deployer("GET /v1/kv/app/shown/", "").status, 404);
-    assert_eq!(deployer(&post, &confirmed(&["token", "cas"])).status, 303);
+    assert_eq!(deployer(&post, &confirmed(&["token", "version", "cas"])).status, 303);
     check(&deployer("GET /v1/kv/app/shown/?raw", ""), 200, "1");
     check(&deployer("GET /v1/kv/app/shown/later?raw", ""), 200, "2");
 }
@@ -149,7 +149,10 @@ fn a_deleted_folder_without_a_history_comes_back_from_the_trash() {
     for text in ["From the trash", "keys to create: 1", "stay as they are: 1"] {
         check(&dialog, 200, text);
     }
-    assert_eq!(root(&format!("POST {address}"), &(fields(&dialog, &["token", "cas"]) + "confirm=yes")).status, 303);
+    assert_eq!(
+        root(&format!("POST {address}"), &(fields(&dialog, &["token", "version", "cas"]) + "confirm=yes")).status,
+        303
+    );
     check(&root("GET /v1/kv/app/db/url?raw", ""), 200, "hush");
     check(&root("GET /v1/kv/app/db/user?raw", ""), 200, "new");
 
@@ -167,7 +170,7 @@ fn the_restore_of_a_key_that_no_path_can_name_points_to_its_folder() {
     for key in ["app/a/../b", "app//b", "app/\u{1}"] {
         agent.put("/v1/txn", &serde_json::json!([{"KV": {"Verb": "set", "Key": key}}]).to_string());
         let address = format!("/ui/dc1/restore?key={}&to-index={index}", shared_go::url::query(key));
-        let form = fields(&agent.get(&address), &["token", "cas"]) + "confirm=yes";
+        let form = fields(&agent.get(&address), &["token", "version", "cas"]) + "confirm=yes";
         check(&send(&agent, "", &format!("POST {address}"), &form), 200, "choose a folder above");
     }
 }
@@ -222,7 +225,7 @@ fn the_button_writes_only_a_reviewed_text_and_a_script_writes_at_once() {
     let agent = start(&dir);
     let value = || agent.get("/v1/kv/k?raw").body;
     let post = |body: String| send(&agent, "", "POST /ui/dc1/kv/k/edit", &body);
-    let press = |form: &Answer, text: &str| post(fields(form, &["token", "index", "reviewed"]) + "value=" + text);
+    let press = |form: &Answer, text: &str| post(fields(form, &["token", "version", "reviewed"]) + "value=" + text);
     agent.put("/v1/kv/k", "[1]");
     let review = press(&agent.get("/ui/dc1/kv/k/edit"), "[2");
     check(&review, 200, "it was valid JSON");
@@ -235,6 +238,6 @@ fn the_button_writes_only_a_reviewed_text_and_a_script_writes_at_once() {
     assert_eq!(press(&conflict, "[3").status, 303);
     assert_eq!(value(), "[3");
 
-    assert_eq!(post(fields(&agent.get("/ui/dc1/kv/k/edit"), &["token", "index"]) + "value=4").status, 303);
+    assert_eq!(post(fields(&agent.get("/ui/dc1/kv/k/edit"), &["token", "version"]) + "value=4").status, 303);
     assert_eq!(value(), "4");
 }

@@ -105,6 +105,7 @@ fn every_page_shows_text_of_anybody_as_text() {
     browser.click("main button");
     is_safe(&format!("- {HOSTILE}"));
     browser.follow("Delete");
+    browser.click("input[name=confirm]");
     browser.click("main button.danger");
     browser.follow("Deleted keys");
     is_safe("STATE BEFORE");

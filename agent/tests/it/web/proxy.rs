@@ -154,7 +154,7 @@ fn a_form_for_one_agent_is_refused_by_any_other() {
         let answer = send(other, &format!("POST /ui/dc1/{page}"), "", &body);
         assert_eq!(answer.status, 421, "{page}");
         assert!(answer.body.contains("this form is from srv-1, but srv-2 received it"), "{page}");
-        assert_eq!(hidden_fields(&answer), "", "{page} offers no second try at the wrong agent");
+        assert!(!hidden_fields(&answer).contains("agent=srv-2"), "{page} offers no second try at the wrong agent");
     }
     assert_eq!(other.get("/v1/agent/checks").json(), json!({}));
 

@@ -232,6 +232,9 @@ pub(crate) fn error(error: &ErrorResponse, allow: &str) -> Response {
         QueryMeta::of_empty_state().insert_into(response.headers_mut());
     }
     match &error.error {
+        Error::Backend(error) if matches!(error.origin(), agent_backend::Error::OutcomeUnknown(_)) => {
+            response.extensions_mut().insert(OutcomeUnknown);
+        }
         Error::MethodNotAllowed(_) => insert_allow(&mut response, allow),
         Error::MethodNotAllowedHere { allowed, .. } => insert_allow(&mut response, allowed),
         Error::Relay { failure, .. } => {
@@ -241,6 +244,10 @@ pub(crate) fn error(error: &ErrorResponse, allow: &str) -> Response {
     }
     response
 }
+
+/// An extension of the error response to a write that may have been applied.
+#[derive(Clone, Copy)]
+pub struct OutcomeUnknown;
 
 /// Adds the headers of the agent cache. `age` is none if the answer was not in it.
 pub(crate) fn from_cache(mut response: Response, age: Option<std::time::Duration>) -> Response {

@@ -3,6 +3,9 @@
 /**
  * Makes a part of the page equal to a fresh copy of it, and touches only what differs: focus, selection, scroll
  * positions and typed text stay. Elements with an `id` or `data-key` are recognised wherever they moved.
+ *
+ * An element with `data-kept`, such as a form, is neither changed, moved nor removed. Its parent must be one that every
+ * page has.
  */
 
 /**
@@ -13,38 +16,40 @@ function keyOf(node) {
   return node instanceof HTMLElement ? node.id || node.dataset["key"] : undefined;
 }
 
+/** @param {Node} node */
+function isKept(node) {
+  return node instanceof Element && node.hasAttribute("data-kept");
+}
+
+// Remembers how the agent drew a fold before the user has opened or closed it.
+document.addEventListener("click", (event) => {
+  const fold = /** @type {Element} */ (event.target).closest("summary")?.parentElement;
+  if (fold instanceof HTMLDetailsElement) {
+    fold.dataset["drawn"] ??= String(fold.open);
+  }
+});
+
 /**
  * @param {Element} old
  * @param {Element} fresh
  */
 function morphAttributes(old, fresh) {
-  // The attribute `open` is left alone, because the user opens and closes `<details>` elements.
-  const isKept = (/** @type {string} */ name) => name === "open";
+  // The user's choice for a fold holds until the agent draws it otherwise, as when a check begins to fail.
+  const drawn = old.getAttribute("data-drawn");
+  if (drawn === String(fresh.hasAttribute("open"))) {
+    fresh.setAttribute("data-drawn", drawn);
+    fresh.toggleAttribute("open", old.hasAttribute("open"));
+  }
   for (const { name } of [...old.attributes]) {
-    if (!fresh.hasAttribute(name) && !isKept(name)) {
+    if (!fresh.hasAttribute(name)) {
       old.removeAttribute(name);
     }
   }
   for (const { name, value } of fresh.attributes) {
-    if (old.getAttribute(name) !== value && !isKept(name)) {
+    if (old.getAttribute(name) !== value) {
       old.setAttribute(name, value);
     }
   }
-}
-
-/**
- * Whether the user has filled in this form. Such a form is not updated at all, because its hidden fields record the
- * state on which the user's change is based.
- * @param {Element} element
- */
-function isEdited(element) {
-  const fields = element instanceof HTMLFormElement && element.role !== "search" ? [...element.elements] : [];
-  return fields.some((field) => {
-    if (field instanceof HTMLInputElement) {
-      return field.value !== field.defaultValue || field.checked !== field.defaultChecked;
-    }
-    return field instanceof HTMLTextAreaElement && field.value !== field.defaultValue;
-  });
 }
 
 /**
@@ -60,7 +65,7 @@ export function morph(old, fresh) {
     }
     return differs;
   }
-  if (old.isEqualNode(fresh) || isEdited(old) || old.hasAttribute("data-fixed")) {
+  if (old.isEqualNode(fresh)) {
     return false;
   }
   morphAttributes(old, fresh);
@@ -80,7 +85,7 @@ function morphChildren(old, fresh) {
     const key = keyOf(child);
     if (key && wanted.has(key) && !keyed.has(key)) {
       keyed.set(key, child);
-    } else if (key) {
+    } else if (key && !isKept(child)) {
       child.remove();
     }
   }
@@ -91,7 +96,10 @@ function morphChildren(old, fresh) {
     // Each old node is matched only once: two rows may have the same key, such as two checks of a node with the same
     // output.
     keyed.delete(key ?? "");
-    if (match?.nodeName !== next.nodeName) {
+    if (match && isKept(match)) {
+      removeNodes(at, match);
+      at = match.nextSibling;
+    } else if (match?.nodeName !== next.nodeName) {
       old.insertBefore(next, at);
     } else if (match === at) {
       at = at.nextSibling;
@@ -101,9 +109,20 @@ function morphChildren(old, fresh) {
       morph(match, next);
     }
   }
-  while (at) {
+  removeNodes(at, null);
+}
+
+/**
+ * Removes the siblings from `first` up to `end`, except kept ones.
+ * @param {ChildNode | null} first
+ * @param {Node | null} end
+ */
+function removeNodes(first, end) {
+  for (let at = first; at && at !== end;) {
     const rest = at.nextSibling;
-    at.remove();
+    if (!isKept(at)) {
+      at.remove();
+    }
     at = rest;
   }
 }

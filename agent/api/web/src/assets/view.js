@@ -7,6 +7,7 @@
  * what differs. Text from the agent is only ever inserted as parsed by the browser from that page, or as text.
  */
 
+import { compareForm, startForms } from "./forms.js";
 import { morph } from "./morph.js";
 
 const page = /** @type {HTMLElement} */ (document.getElementById("page"));
@@ -90,7 +91,9 @@ async function refresh() {
       const response = await fetch(address, { headers: { Accept: "text/html" } });
       const type = response.headers.get("Content-Type") ?? "";
       if (type.startsWith("text/html") && address === location.href) {
-        replace(new DOMParser().parseFromString(await response.text(), "text/html"));
+        const fresh = new DOMParser().parseFromString(await response.text(), "text/html");
+        compareForm(fresh, response.status);
+        replace(fresh);
       }
     } catch {
       // A failed fetch needs no message: the live stream reports when the agent stops answering, and when it is back.
@@ -109,14 +112,7 @@ function replace(fresh) {
   showTimes(content);
   showAges(content);
   const focused = /** @type {HTMLElement | null} */ (document.activeElement);
-  // On a page that answers a form, refresh only the header. Fetching its URL gives the empty form, without the error
-  // and the typed text.
-  const isAnswer = texts["answer"] !== undefined;
-  const old = isAnswer ? page.querySelector("header") : page;
-  const next = isAnswer ? content.querySelector("header") : content;
-  if (old && next) {
-    morph(old, next);
-  }
+  morph(page, content);
   if (focused?.isConnected && document.activeElement !== focused) {
     focused.focus({ preventScroll: true });
   }
@@ -219,7 +215,9 @@ page.addEventListener("input", (event) => {
   }
   clearTimeout(typing);
   typing = setTimeout(() => {
-    const address = new URL(form.action);
+    // The form has every parameter that a new filter keeps, so the page number and the old filter go.
+    const address = new URL(location.href);
+    address.search = "";
     for (const [name, value] of new FormData(form)) {
       if (value !== "") {
         address.searchParams.append(name, String(value));
@@ -281,6 +279,11 @@ document.addEventListener("keydown", (event) => {
   }
 });
 
+startForms((answer) => {
+  replace(answer);
+  // A refresh that began earlier may still bring an older state.
+  refresh();
+});
 readClock(document);
 showTimes(document);
 showAges(document);

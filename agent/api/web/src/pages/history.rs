@@ -42,7 +42,7 @@ pub(super) async fn page(request: PageRequest) -> PageResult {
     let query = HistoryQuery { keys, view, offset: offset as usize, limit };
     let history = request.reader.read(query.clone()).await?;
     View::new(move |scene| Drawn {
-        title: format!("{} {}", t!("History"), query.keys.name()),
+        title: format!("{} {}", t!("History"), shown(query.keys.name())),
         content: draw(scene, &query, &history),
     })
     .reply()
@@ -152,7 +152,7 @@ fn trash_note() -> &'static str {
 }
 
 fn reach(prefix: &Prefix) -> Html {
-    let name = if prefix.prefix.is_empty() { t!("all keys") } else { &prefix.prefix };
+    let name = if prefix.prefix.is_empty() { t!("all keys").into() } else { shown(&prefix.prefix) };
     let words = t!("{name}: recorded since index {index}", name, index = prefix.since_index);
     html! { p .faint { (text(&words)) ", " (Clock(prefix.since_time)) } }
 }

@@ -14,6 +14,7 @@ mod events;
 mod history;
 mod join;
 mod key;
+mod key_deletion;
 mod keys;
 mod lock;
 mod node;
@@ -110,8 +111,8 @@ async fn keys(request: PageRequest) -> PageResult {
         "" => keys::page(request, parents).await,
         "create" => key::create(request, parents).await,
         "edit" if !parents.is_empty() => key::edit(request, key()).await,
-        "delete" if !parents.is_empty() => key::delete(request, key()).await,
-        "delete-folder" if !parents.is_empty() => key::delete(request, parents).await,
+        "delete" if !parents.is_empty() => key_deletion::of_key(request, key()).await,
+        "delete-folder" if !parents.is_empty() => key_deletion::of_folder(request, parents).await,
         last => Ok(Reply::SeeOther(request.links.key(&format!("{parents}{last}"), Some("edit")))),
     }
 }

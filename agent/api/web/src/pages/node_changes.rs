@@ -11,18 +11,19 @@ use shared_cluster::operation::{Confirmation, LOSE_QUORUM, OperationKind, Target
 use shared_cluster::server::ServerRole;
 use shared_cluster::service_impact::{Disruption, ServiceImpact};
 use shared_cluster::shell::Shell;
+use shared_cluster::wording;
 use shared_cluster::wording::consequences::{self, Lead, Sentence};
 use shared_i18n::t;
 use shared_lists::health::maintenance_id;
 
 use super::node_record::{Node, applies};
 use super::service_impact;
-use crate::change::{self, Outcome};
+use crate::change;
 use crate::cluster::Cluster;
-use crate::elements::{glyph, marked, shown, text};
-use crate::form::Fields;
+use crate::elements::{first_line, glyph, marked, shown, text};
+use crate::form::{Fields, Form, Input, Refusal, hidden};
 use crate::notices::Notice;
-use crate::request::{Drawn, PageRequest, PageResult, Reply, Scene, Submission, View};
+use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
 
 /// A change that the page of a node offers.
 pub(super) struct Change {
@@ -83,10 +84,8 @@ pub(super) async fn page(request: PageRequest, node: Node, change: &'static Chan
     if change.kind != OperationKind::Maintain && node.member.as_ref().is_some_and(is_server) {
         request.reader.require_servers()?;
     }
-    let fields = match &request.submission {
-        Submission::Genuine(fields) | Submission::Stale(fields) => fields.clone(),
-        Submission::None => Fields::default(),
-    };
+    let form = Form::new(&request);
+    let fields = form.returned().cloned().unwrap_or_default();
     let mut dialog = Dialog::new(&request, node, change, fields);
     if change.kind == OperationKind::Leave
         && let Ok(Some(autopilot)) = request.reader.read(AutopilotGet).await
@@ -102,40 +101,35 @@ pub(super) async fn page(request: PageRequest, node: Node, change: &'static Chan
         dialog.confirmation = dialog.confirmation.or_words_if(impact.is_severe(), words);
         dialog.service_impact = Some(impact);
     }
-    let mut notice = None;
-    if matches!(request.submission, Submission::Genuine(_)) {
+    let is_possible = dialog.is_possible(&request);
+    let is_in_maintenance = dialog.node.is_in_maintenance(&maintenance_id(dialog.service.as_deref()));
+    let state = (is_possible, change.kind == OperationKind::Maintain && is_in_maintenance);
+    let form = form.based_on(state).confirmed_by(dialog.confirmation.clone());
+    if form.submitted()?.is_some() {
+        if !is_possible {
+            return Err(Refusal::Conflict.into());
+        }
         let name = &dialog.node.name;
-        let is_confirmed = change::is_confirmed(&dialog.confirmation, dialog.fields.text("confirm"));
-        let outcome = if is_confirmed && dialog.is_possible(&request) {
-            change::send(&request, &dialog.request(&request.cluster)).await
-        } else {
-            Outcome::unconfirmed(&request)
-        };
-        let failure = match outcome {
-            Outcome::Done(None) if change.kind == OperationKind::Leave => return left(name.clone()),
-            Outcome::Done(warning) => {
-                let mark = if warning.is_some() { Mark::Warning } else { Mark::Good };
-                let done = || t!("{change}: done", change = (change.title)());
-                let text = warning.unwrap_or_else(|| request.say(done));
-                return Ok(request.done(&request.links.node(name), Notice { mark, text }));
-            }
-            Outcome::Conflict => String::new(),
-            Outcome::Refused(text) => text,
-        };
-        notice = Some(Notice { mark: Mark::Failed, text: failure });
+        let warning = change::send(&request, &dialog.request(&request.cluster)).await?.warning;
+        if change.kind == OperationKind::Leave && warning.is_none() {
+            return left(name.clone());
+        }
+        let mark = if warning.is_some() { Mark::Warning } else { Mark::Good };
+        let text = warning.unwrap_or_else(|| request.say(|| t!("{change}: done", change = (change.title)())));
+        return Ok(request.done(&request.links.node(name), Notice { mark, text }));
     }
     let draw = move |scene: &Scene<'_>| Drawn {
         title: format!("{}: {}", (change.title)(), dialog.node.name),
-        content: dialog.draw(scene),
+        content: dialog.draw(scene, &form),
     };
-    Ok(Reply::View(View { notice, ..View::new(draw) }))
+    View::new(draw).reply()
 }
 
 /// Returns the page that is shown after this agent has left the cluster, just before it stops.
 fn left(name: String) -> PageResult {
     let draw = move |_: &Scene<'_>| {
         let text = t!("{name} has left the cluster, and its agent stops. Open the pages of another agent.", name);
-        Drawn { title: name, content: html! { h1 { (t!("Left")) } p { (marked(Mark::Quiet, &text)) } } }
+        Drawn { title: name, content: html! { h1 { (t!("Left")) } p #left data-kept { (marked(Mark::Quiet, &text)) } } }
     };
     View::new(draw).reply()
 }
@@ -208,14 +202,14 @@ impl Dialog {
         }
     }
 
-    fn draw(&self, scene: &Scene<'_>) -> Html {
+    fn draw(&self, scene: &Scene<'_>, form: &Form) -> Html {
         let name = &self.node.name;
         let cluster = scene.cluster;
         let is_here = name == &cluster.node_name;
         let back = scene.links.node(name);
         let is_possible = is_offered(cluster, &self.node, self.change.kind);
-        html! {
-            h1 { ((self.change.title)()) " " (text(name)) }
+        let is_elsewhere = self.is_of_own_agent() && !is_here;
+        let effects = html! {
             div .dialog {
                 @if !is_possible { p { (marked(Mark::Failed, t!("This is not possible in its current state."))) } }
                 @if self.change.kind == OperationKind::Leave {
@@ -233,43 +227,47 @@ impl Dialog {
                 }
                 @if !is_possible {
                     p { a .button href=(back) { (t!("Back")) } }
-                } @else if self.is_of_own_agent() && !is_here {
+                } @else if is_elsewhere {
                     p {
                         (marked(Mark::Warning, &t!("Only {name}'s own agent can do this. Run the command on its host, or open its page:", name = text(name)))) " "
                         a href=(self.own_page(scene)) { (self.address(scene)) }
                     }
                     p { a .button href=(back) { (t!("Back")) } }
-                } @else { (self.form(scene, &back)) }
+                }
             }
+        };
+        html! {
+            h1 { ((self.change.title)()) " " (text(name)) }
+            @if !is_possible || is_elsewhere { (effects) }
+            // The effects of maintenance depend on whether the form begins or ends it, so they must stay with it.
+            @else if self.change.kind == OperationKind::Maintain { (self.form(form, &effects, &back)) }
+            @else { (effects) (self.form(form, &html! {}, &back)) }
         }
     }
 
-    fn form(&self, scene: &Scene<'_>, back: &str) -> Html {
+    fn form(&self, form: &Form, effects: &Html, back: &str) -> Html {
         let action = match self.change.kind {
             OperationKind::Maintain if self.enables => t!("Enable"),
             OperationKind::Maintain => t!("Disable"),
             _ => (self.change.title)(),
         };
-        html! {
-            form .dialog method="post" {
-                (scene.token.field())
-                @if self.change.kind == OperationKind::Maintain { input type="hidden" name="enable" value=(self.enables); }
-                @if self.change.kind == OperationKind::Maintain && self.enables {
-                    div .field {
-                        label for="reason" { (t!("Reason")) }
-                        input #reason name="reason" value=(self.fields.text("reason")) maxlength="200" autocomplete="off";
-                    }
-                }
-                @if self.change.kind == OperationKind::ForceLeave {
-                    label {
-                        input type="checkbox" name="prune" value="1" checked[self.fields.get("prune").is_some()];
-                        " " (t!("also prune: forget {node} now instead of listing it as left", node = shown(&self.node.name)))
-                    }
-                }
-                (change::confirmation(&self.confirmation))
-                (change::buttons(action, back))
+        let content = html! {
+            (effects)
+            @if self.change.kind == OperationKind::Maintain {
+                (hidden("enable", &self.enables.to_string()))
+                @let id = maintenance_id(self.service.as_deref());
+                @let check = self.node.record.iter().flat_map(|record| &record.checks).find(|check| check.fields.id == id);
+                @if let Some(check) = check { p { (marked(Mark::Suspect, &wording::maintenance(&first_line(&check.fields.notes)))) } }
+                @if self.enables { (form.input(Input { name: "reason", title: t!("Reason"), ..Input::default() })) }
             }
-        }
+            @if self.change.kind == OperationKind::ForceLeave {
+                label {
+                    input type="checkbox" name="prune" value="1" checked[self.fields.get("prune").is_some()];
+                    " " (t!("also prune: forget {node} now instead of listing it as left", node = shown(&self.node.name)))
+                }
+            }
+        };
+        form.draw(&content, &change::buttons(action, back))
     }
 
     /// The effect of the change on the quorum.

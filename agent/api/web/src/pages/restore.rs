@@ -1,6 +1,8 @@
 //! The dialog that restores a key or a folder from the history. The form carries the index of its preview, so the
 //! servers make exactly the previewed changes or none.
 
+use std::borrow::Cow;
+
 use agent_store::history::{HistoryQuery, Point, RestoreTarget, Selection};
 use axum::http::StatusCode;
 use maud::{Html, html};
@@ -13,14 +15,13 @@ use shared_i18n::t;
 use shared_text::format;
 
 use super::history;
-use crate::change::{self, CallError, Outcome};
-use crate::diff;
 use crate::elements::{marked, shown, text};
 use crate::failure::Failure;
-use crate::form::Fields;
+use crate::form::{Form, Refusal, hidden};
 use crate::links::ROWS;
 use crate::notices::Notice;
-use crate::request::{Drawn, PageRequest, PageResult, Scene, Submission, View};
+use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
+use crate::{change, diff};
 
 /// The most versions of a key that are searched for the value to restore.
 const VERSIONS_MAX: usize = 1_000;
@@ -30,23 +31,25 @@ pub(super) async fn page(request: PageRequest) -> PageResult {
     let index = request.parameter("to-index").and_then(|index| index.parse::<u64>().ok());
     let index = index.ok_or(Failure::InvalidParameter("to-index"))?;
     let query = |limit| HistoryQuery { keys: keys.clone(), view: Rows::Versions, offset: 0, limit };
-    let mut notice = None;
-    if let Submission::Genuine(fields) = &request.submission {
-        let outcome = send(&request, &keys, index, fields).await;
-        // Wait until this server is up to date, so that a new preview includes the write that made the restore fail.
-        request.reader.settle(query(0)).await;
-        let Outcome::Refused(text) = outcome else {
-            let text = request.say(|| t!("{name}: restored to index {index}", name = name(&keys), index));
-            return Ok(request.done(&request.links.history(&keys), Notice { mark: Mark::Good, text }));
-        };
-        notice = Some(Notice { mark: Mark::Failed, text });
-    }
     let plan = request.reader.read(RestoreTarget { keys: keys.clone(), point: Some(Point::Index(index)) }).await?;
     // Read the versions after the plan, so that a write between the two reads makes the restore fail.
     let versions = match keys {
         Selection::Key(_) => Some(request.reader.read(query(VERSIONS_MAX)).await?),
         Selection::Prefix(_) => None,
     };
+    let changes = plan.as_ref().ok().map(|plan| {
+        let listed: Vec<_> = plan.changes.iter().map(|change| (&change.key, change.action as u8)).collect();
+        (plan.total(), listed, versions.as_ref().and_then(|history| history.versions.first()).map(|it| it.index))
+    });
+    let form = Form::new(&request).based_on(changes).confirmed_by(Confirmation::Yes);
+    if let Some(fields) = form.submitted()? {
+        let result = send(&request, &keys, index, fields.text("cas")).await;
+        // Wait until this server is up to date, so that a new preview includes the write that made the restore fail.
+        request.reader.settle(query(0)).await;
+        result?;
+        let text = request.say(|| t!("{name}: restored to index {index}", name = name(&keys), index));
+        return Ok(request.done(&request.links.history(&keys), Notice { mark: Mark::Good, text }));
+    }
     let status = if plan.is_ok() { StatusCode::OK } else { StatusCode::CONFLICT };
     let draw = move |scene: &Scene<'_>| {
         let title = t!("Restore {name} to index {index}", name = name(&keys), index);
@@ -57,57 +60,47 @@ pub(super) async fn page(request: PageRequest) -> PageResult {
                 Err(error) => { p { (marked(Mark::Failed, &error.to_string())) } (back) }
                 Ok(plan) if plan.total() == 0 && plan.from_trash => { (trash_notes(plan)) (back) }
                 Ok(plan) if plan.total() == 0 => { p { (marked(Mark::Quiet, t!("Nothing differs from that state."))) } (back) }
-                Ok(plan) => (form(scene, &keys, index, plan, versions.as_ref())),
+                Ok(plan) => {
+                    @let buttons = change::buttons(t!("Restore"), &scene.links.history(&keys));
+                    (form.draw(&preview(&keys, index, plan, versions.as_ref()), &buttons))
+                }
             }
         };
         Drawn { title, content }
     };
-    View { status, notice, ..View::new(draw) }.reply()
+    View { status, ..View::new(draw) }.reply()
 }
 
-async fn send(request: &PageRequest, keys: &Selection, index: u64, fields: &Fields) -> Outcome {
-    if !change::is_confirmed(&Confirmation::Yes, fields.text("confirm")) {
-        return Outcome::unconfirmed(request);
-    }
+async fn send(request: &PageRequest, keys: &Selection, index: u64, cas: &str) -> Result<(), Refusal> {
     let is_prefix = matches!(keys, Selection::Prefix(_));
     // `cas` is passed on unchecked, because the API refuses an empty value.
-    let cas = url::query(fields.text("cas"));
+    let cas = url::query(cas);
     let target = format!("{RESTORE_PATH}{}?recurse={is_prefix}&to-index={index}&cas={cas}", url::path(keys.name()));
     match change::call(request, "PUT", &target, String::new()).await {
-        Ok(_) => Outcome::Done(None),
-        // A response without text comes from the router: it redirects a path that is not clean, and refuses an
-        // unprintable one.
-        Err(CallError::Refused { status: 301 | 400, text }) if text.is_empty() => Outcome::Refused(
-            request.say(|| t!("Consul's API cannot address {name}: choose a folder above", name = keys.name())),
-        ),
-        Err(error) => Outcome::Refused(request.say(|| error.to_string())),
+        Err(Refusal::Unaddressable) => Err(Refusal::Invalid(
+            request.say(|| t!("Consul's API cannot address {name}: choose a folder above", name = name(keys))),
+        )),
+        result => result.map(|_| ()),
     }
 }
 
-fn name(keys: &Selection) -> &str {
-    if keys.name().is_empty() { t!("all keys") } else { keys.name() }
+fn name(keys: &Selection) -> Cow<'_, str> {
+    if keys.name().is_empty() { t!("all keys").into() } else { shown(keys.name()) }
 }
 
-/// Draws the form with the preview inside it. A live refresh leaves the form alone, so users confirm what they have
-/// read.
-fn form(scene: &Scene<'_>, keys: &Selection, index: u64, plan: &RestorePlan, versions: Option<&History>) -> Html {
+fn preview(keys: &Selection, index: u64, plan: &RestorePlan, versions: Option<&History>) -> Html {
     let is_prefix = matches!(keys, Selection::Prefix(_));
     let recurse = if is_prefix { " -recurse" } else { "" };
     let argument = key_argument(keys.name());
     let command = format!("agent kv restore{recurse} -index={index} -preview-index={} {argument}", plan.preview_index);
     html! {
-        form .dialog method="post" data-fixed {
-            (scene.token.field())
-            input type="hidden" name="cas" value=(plan.preview_index);
-            @if plan.from_trash { (trash_notes(plan)) }
-            @else if is_prefix { p { (marked(Mark::Warning, t!("This undoes all later writes of these keys."))) } }
-            (changes(plan))
-            @if let Some(versions) = versions { (difference(versions, index, plan)) }
-            p { (marked(Mark::Good, t!("one new write, refused if a key has changed since this preview"))) }
-            p { span .faint { (t!("command")) } " " code { (text(&command)) } }
-            (change::confirmation(&Confirmation::Yes))
-            (change::buttons(t!("Restore"), &scene.links.history(keys)))
-        }
+        (hidden("cas", &plan.preview_index.to_string()))
+        @if plan.from_trash { (trash_notes(plan)) }
+        @else if is_prefix { p { (marked(Mark::Warning, t!("This undoes all later writes of these keys."))) } }
+        (changes(plan))
+        @if let Some(versions) = versions { (difference(versions, index, plan)) }
+        p { (marked(Mark::Good, t!("one new write, refused if a key has changed since this preview"))) }
+        p { span .faint { (t!("command")) } " " code { (text(&command)) } }
     }
 }
 
@@ -132,12 +125,19 @@ fn changes(plan: &RestorePlan) -> Html {
         @for (action, total, mark, title) in groups.into_iter().filter(|(_, total, ..)| *total > 0) {
             @let listed = plan.changes.iter().filter(|change| change.action == action).take(ROWS as usize);
             @let names = listed.map(|change| shown(&change.key)).collect::<Vec<_>>();
-            @let more = total.saturating_sub(names.len());
-            div .check {
-                p { (marked(mark, &format!("{title}: {}", format::count(total as u64)))) }
-                pre tabindex="0" { (names.join("\n")) }
-                @if more > 0 { p .faint { (t!("and {count} more", count = format::count(more as u64))) } }
-            }
+            (key_list(mark, title, &names, total))
+        }
+    }
+}
+
+/// Draws the number of keys that an action concerns, and the names of some.
+pub(super) fn key_list(mark: Mark, title: &str, names: &[Cow<'_, str>], total: usize) -> Html {
+    let more = total.saturating_sub(names.len());
+    html! {
+        div .check {
+            p { (marked(mark, &format!("{title}: {}", format::count(total as u64)))) }
+            pre tabindex="0" { (names.join("\n")) }
+            @if more > 0 { p .faint { (t!("and {count} more", count = format::count(more as u64))) } }
         }
     }
 }

@@ -21,12 +21,13 @@ use shared_time::millis;
 use uuid::Uuid;
 
 use super::{lock, service_impact, sessions};
-use crate::change::{self, Outcome};
+use crate::change;
 use crate::elements::{marked, shown, text};
 use crate::failure::Failure;
+use crate::form::Form;
 use crate::links::{ListAddress, ROWS};
 use crate::notices::Notice;
-use crate::request::{Drawn, PageRequest, PageResult, Scene, Submission, View};
+use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
 
 pub(super) async fn page(request: PageRequest) -> PageResult {
     let id = request.subject().unwrap_or_default().to_owned();
@@ -105,43 +106,28 @@ async fn end(request: PageRequest, session: Arc<Session>, locks: u32) -> PageRes
     let impact = service_impact::of_session(&request, (&*session).into()).await;
     let confirmation =
         Confirmation::Yes.or_words_if(impact.is_severe(), session_words(&id.to_string(), &session.fields.name));
-    let mut notice = None;
-    if let Submission::Genuine(fields) = &request.submission {
-        let outcome = if change::is_confirmed(&confirmation, fields.text("confirm")) {
-            change::send(&request, &ChangeRequest::EndSession { id: id.to_string() }).await
-        } else {
-            Outcome::unconfirmed(&request)
-        };
-        let text = match outcome {
-            Outcome::Done(_) => {
-                request.reader.settle(SessionGet { id }).await;
-                let text = request.say(|| t!("session ended: {name}", name = lock::name(&session)));
-                return Ok(request.done(&request.links.page(&["sessions"]), Notice { mark: Mark::Good, text }));
-            }
-            Outcome::Conflict => String::new(),
-            Outcome::Refused(text) => text,
-        };
-        notice = Some(Notice { mark: Mark::Failed, text });
+    let keys: Vec<&String> = impact.locks.iter().map(|lock| &lock.key).collect();
+    let form = Form::new(&request).based_on(keys).confirmed_by(confirmation);
+    if form.submitted()?.is_some() {
+        change::send(&request, &ChangeRequest::EndSession { id: id.to_string() }).await?;
+        request.reader.settle(SessionGet { id }).await;
+        let text = request.say(|| t!("session ended: {name}", name = lock::name(&session)));
+        return Ok(request.done(&request.links.page(&["sessions"]), Notice { mark: Mark::Good, text }));
     }
     let draw = move |scene: &Scene<'_>| {
         let name = lock::name(&session);
-        let back = scene.links.session(&id.to_string());
         let delay = format::millis(millis(session.fields.lock_delay));
-        let content = html! {
-            h1 { (t!("End session")) " " (shown(&name)) }
-            form .dialog method="post" {
-                (scene.token.field())
-                p { (marked(Mark::Warning, t!("The application that uses it loses its locks, maybe without noticing."))) }
-                p {
-                    (t!("Locks")) ": " (format::count(locks.into()))
-                    @if locks > 0 { "; " (effect(&session)) "; " (t!("locked again after {delay} at the earliest", delay)) }
-                }
-                (change::effects(|named_max| impact.lines(named_max)))
-                (change::confirmation(&confirmation))
-                (change::buttons(t!("End session"), &back))
+        let effects = html! {
+            p { (marked(Mark::Warning, t!("The application that uses it loses its locks, maybe without noticing."))) }
+            p {
+                (t!("Locks")) ": " (format::count(locks.into()))
+                @if locks > 0 { "; " (effect(&session)) "; " (t!("locked again after {delay} at the earliest", delay)) }
             }
+            (change::effects(|named_max| impact.lines(named_max)))
         };
+        let buttons = change::buttons(t!("End session"), &scene.links.session(&id.to_string()));
+        let content = html! { h1 { (t!("End session")) " " (shown(&name)) } (form.draw(&effects, &buttons)) };
         Drawn { title: format!("{}: {name}", t!("End session")), content }
     };
-    View { notice, ..View::new(draw) }.reply()
+    View::new(draw).reply()
 }

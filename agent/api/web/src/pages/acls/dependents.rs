@@ -2,21 +2,21 @@
 
 use agent_backend::calls::acl::{RoleList, TokenList};
 use agent_backend::calls::login::RuleList;
-use maud::{Html, html};
+use maud::Html;
 use shared_api::acl::Link;
+use shared_cluster::deletion::short_id;
 use shared_cluster::dependents::{AclObject, AclRecords, Dependents};
 use shared_cluster::operation::Confirmation;
 
 use super::{Item, Kind};
 use crate::change;
 use crate::failure::Failure;
-use crate::form::Fields;
 use crate::request::PageRequest;
 
-/// The part of a form that names the dependents and asks for the confirmation.
+/// The dependents that a form names, and the confirmation that they call for.
 pub(super) struct Guard {
     dependents: Dependents,
-    confirmation: Confirmation,
+    pub(super) confirmation: Confirmation,
 }
 
 impl Guard {
@@ -28,19 +28,14 @@ impl Guard {
             ..Dependents::default()
         };
         let dependents = dependents(request, kind, item).await.unwrap_or_else(unknown);
-        // A token is confirmed by the start of its accessor ID, because its description may be long.
-        let words = if kind == Kind::Token { format!("{:.8}", item.id.to_string()) } else { item.name.clone() };
-        let confirmation = if dependents.is_severe() { Confirmation::Words(words) } else { usual };
+        let id = item.id.to_string();
+        let words = if kind == Kind::Token { short_id(&id) } else { &item.name };
+        let confirmation = usual.or_words_if(dependents.is_severe(), words);
         Self { dependents, confirmation }
     }
 
-    pub(super) fn is_confirmed(&self, fields: &Fields) -> bool {
-        change::is_confirmed(&self.confirmation, fields.text("confirm"))
-    }
-
     pub(super) fn draw(&self) -> Html {
-        let effects = change::effects(|named_max| self.dependents.lines(named_max));
-        html! { (effects) (change::confirmation(&self.confirmation)) }
+        change::effects(|named_max| self.dependents.lines(named_max))
     }
 }
 

@@ -1,6 +1,9 @@
 //! The form that creates or changes a token, a policy or a role.
 
+use std::hash::Hash;
+
 use agent_store::query::{AclGrants, AclLink};
+use axum::http::StatusCode;
 use maud::{Html, html};
 use serde_json::{Value, json};
 use shared_cluster::mark::Mark;
@@ -10,13 +13,14 @@ use uuid::Uuid;
 
 use super::dependents::Guard;
 use super::{Item, Kind, address};
-use crate::change;
-use crate::form::Fields;
+use crate::change::{self, Answer};
+use crate::elements::shown;
+use crate::form::{Fields, Form, Input, Refusal};
 use crate::notices::Notice;
-use crate::request::{Drawn, PageRequest, PageResult, Scene, Submission, View};
+use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
 
-/// The fields of the form as the user typed them.
-#[derive(Default)]
+/// The fields of the form as text.
+#[derive(Default, Hash)]
 struct Draft {
     name: String,
     description: String,
@@ -47,11 +51,11 @@ pub(super) fn templates(grants: &AclGrants) -> Vec<String> {
     grants.templated_policies.iter().map(|it| [&[it.label()], &it.datacenters[..]].concat().join(" ")).collect()
 }
 
-impl From<&Item> for Draft {
-    fn from(item: &Item) -> Self {
+impl Draft {
+    fn stored(kind: Kind, item: &Item) -> Self {
         let names = |links: &[AclLink]| links.iter().map(|link| link.name.as_str()).collect::<Vec<_>>().join(" ");
         Self {
-            name: item.name.clone(),
+            name: if kind == Kind::Token { item.token_name.clone() } else { item.name.clone() },
             description: item.description.clone(),
             rules: item.rules.clone(),
             datacenters: item.datacenters.join(" "),
@@ -64,25 +68,28 @@ impl From<&Item> for Draft {
             is_local: item.is_local,
         }
     }
-}
 
-impl From<&Fields> for Draft {
-    fn from(fields: &Fields) -> Self {
-        let text = |name: &str| fields.text(name).replace("\r\n", "\n");
+    fn submitted(form: &Form, stored: &Self) -> Self {
+        let text = |name: &str, stored: &str| form.value(name, Some(stored)).to_owned();
         Self {
-            name: text("name"),
-            description: text("description"),
-            rules: text("rules"),
-            datacenters: text("datacenters"),
-            policies: text("policies"),
-            roles: text("roles"),
-            services: text("services"),
-            nodes: text("nodes"),
-            templates: text("templates"),
-            ttl: text("ttl"),
-            is_local: fields.get("local").is_some(),
+            name: text("name", &stored.name),
+            description: text("description", &stored.description),
+            rules: text("rules", &stored.rules),
+            datacenters: text("datacenters", &stored.datacenters),
+            policies: text("policies", &stored.policies),
+            roles: text("roles", &stored.roles),
+            services: text("services", &stored.services),
+            nodes: text("nodes", &stored.nodes),
+            templates: text("templates", &stored.templates),
+            ttl: text("ttl", "").trim().to_owned(),
+            is_local: stored.is_local,
         }
     }
+}
+
+/// The state on which a change of the item is based. It has the names of the links, which change without the index.
+pub(super) fn state(kind: Kind, item: &Item) -> impl Hash {
+    (item.index, Draft::stored(kind, item))
 }
 
 fn words(text: &str) -> Vec<&str> {
@@ -91,7 +98,7 @@ fn words(text: &str) -> Vec<&str> {
 
 impl Draft {
     /// The body of the request. A change replaces everything, so all fields are sent.
-    fn body(&self, kind: Kind, id: Option<Uuid>, datacenter: &str) -> Value {
+    fn body(&self, kind: Kind, datacenter: &str) -> Value {
         let links = |names: &str| words(names).iter().map(|name| json!({ "Name": name })).collect::<Vec<_>>();
         let lines = |text: &str| -> Vec<Vec<String>> {
             let lines = text.lines().map(|line| words(line).into_iter().map(str::to_owned).collect::<Vec<_>>());
@@ -102,7 +109,7 @@ impl Draft {
         let nodes = lines(&self.nodes);
         let of = |line: &Vec<String>| line.get(1).map_or(datacenter.to_owned(), Clone::clone);
         let nodes = nodes.iter().map(|line| json!({ "NodeName": line[0], "Datacenter": of(line) }));
-        let mut body = json!({ "Description": self.description });
+        let mut body = json!({ "Name": self.name.trim(), "Description": self.description });
         if kind == Kind::Policy {
             body["Rules"] = self.rules.clone().into();
             body["Datacenters"] = words(&self.datacenters).into();
@@ -123,11 +130,6 @@ impl Draft {
             if !self.ttl.is_empty() {
                 body["ExpirationTTL"] = self.ttl.clone().into();
             }
-        } else {
-            body["Name"] = self.name.clone().into();
-        }
-        if let Some(id) = id {
-            body[if kind == Kind::Token { "AccessorID" } else { "ID" }] = id.to_string().into();
         }
         body
     }
@@ -135,99 +137,125 @@ impl Draft {
 
 /// Shows the form, or handles its submission. `item` is `None` when a new object is created.
 pub(super) async fn page(request: PageRequest, kind: Kind, item: Option<Item>) -> PageResult {
-    let id = item.as_ref().map(|item| item.id);
-    let mut notice = None;
-    let draft = match &request.submission {
-        Submission::None => item.as_ref().map(Draft::from).unwrap_or_default(),
-        Submission::Genuine(fields) | Submission::Stale(fields) => Draft::from(fields),
-    };
-    let guard = match &item {
-        Some(item) => Some(Guard::read(&request, kind, item, Confirmation::Enter).await),
-        None => None,
-    };
-    if let Submission::Genuine(fields) = &request.submission
-        && guard.as_ref().is_some_and(|guard| !guard.is_confirmed(fields))
-    {
-        notice = Some(Notice { mark: Mark::Failed, text: change::unconfirmed(&request) });
-    } else if matches!(request.submission, Submission::Genuine(_)) {
-        let target = id.map_or(kind.endpoint().to_owned(), |id| format!("{}/{id}", kind.endpoint()));
-        let body = draft.body(kind, id, &request.links.datacenter);
-        match change::call(&request, "PUT", &target, body.to_string()).await {
-            Ok(answer) => {
-                super::settle(&request).await;
-                let written: Value = serde_json::from_str(&answer.body).unwrap_or_default();
-                let id = written[if kind == Kind::Token { "AccessorID" } else { "ID" }].as_str().map(Uuid::parse_str);
-                let to = match id {
-                    Some(Ok(id)) => address(&request.links, kind, id, ""),
-                    _ => request.links.page(&["acls", kind.path()]),
-                };
-                let text = request.say(|| t!("saved").to_owned());
-                return Ok(request.done(&to, Notice { mark: Mark::Good, text }));
-            }
-            Err(error) => notice = Some(Notice { mark: Mark::Failed, text: request.say(|| error.to_string()) }),
-        }
+    let mut form = Form::new(&request);
+    let mut guard = None;
+    if let Some(item) = &item {
+        let read = Guard::read(&request, kind, item, Confirmation::Enter).await;
+        form = form.based_on(state(kind, item)).confirmed_by(read.confirmation.clone());
+        guard = Some(read);
+    }
+    let stored = item.as_ref().map(|item| Draft::stored(kind, item));
+    if let Some(fields) = form.submitted()? {
+        let body = Draft::submitted(&form, &stored.unwrap_or_default()).body(kind, &request.links.datacenter);
+        let id = match &item {
+            Some(item) => update(&request, kind, item, body).await?,
+            None => create(&request, kind, fields, body).await?,
+        };
+        let text = request.say(|| t!("saved").to_owned());
+        return Ok(request.done(&address(&request.links, kind, id, ""), Notice { mark: Mark::Good, text }));
     }
     let draw = move |scene: &Scene<'_>| {
-        let title = if item.is_some() { t!("Edit") } else { t!("Create") };
-        let back = match &item {
-            Some(item) => address(scene.links, kind, item.id, ""),
-            None => scene.links.page(&["acls", kind.path()]),
+        let (title, back) = match &item {
+            Some(item) => (format!("{}: {}", t!("Edit"), shown(&item.name)), address(scene.links, kind, item.id, "")),
+            None => (format!("{}: {}", t!("Create"), kind.title()), scene.links.page(&["acls", kind.path()])),
         };
-        let heading = item.as_ref().map_or(kind.title(), |item| item.name.as_str()).to_owned();
-        let content = html! {
-            h1 { (title) ": " (crate::elements::text(&heading)) }
-            form .dialog method="post" {
-                (scene.token.field())
-                (fields(kind, &draft, item.is_none()))
-                @if let Some(guard) = &guard { (guard.draw()) }
-                div .actions { a .button href=(back) { (t!("Cancel")) } button { (t!("Save")) } }
-            }
-        };
-        Drawn { title: format!("{title}: {heading}"), content }
+        let inputs = html! { (inputs(&form, kind, stored.as_ref())) @if let Some(guard) = &guard { (guard.draw()) } };
+        let buttons = html! { div .actions { a .button href=(back) { (t!("Cancel")) } button { (t!("Save")) } } };
+        Drawn { content: html! { h1 { (title) } (form.draw(&inputs, &buttons)) }, title }
     };
-    View { notice, ..View::new(draw) }.reply()
+    View::new(draw).reply()
 }
 
-fn fields(kind: Kind, draft: &Draft, is_new: bool) -> Html {
-    let has_grants = kind != Kind::Policy;
+fn id_field(kind: Kind) -> &'static str {
+    if kind == Kind::Token { "AccessorID" } else { "ID" }
+}
+
+fn field(answer: &Answer, name: &str) -> Value {
+    serde_json::from_str::<Value>(&answer.body).ok().and_then(|object| object.get(name).cloned()).unwrap_or_default()
+}
+
+/// Creates an object and returns its ID.
+///
+/// Nothing unique like a name prevents a second token. Its accessor therefore derives from the form, so that a
+/// repetition finds the first token, even after an unknown outcome, a restart, or at another agent.
+async fn create(request: &PageRequest, kind: Kind, fields: &Fields, mut body: Value) -> Result<Uuid, Refusal> {
+    let digest = fields.digest([body.to_string().as_str()]).filter(|_| kind == Kind::Token);
+    let accessor = digest.map(|digest| uuid::Builder::from_random_bytes(digest).into_uuid());
+    if let Some(accessor) = accessor {
+        body[id_field(kind)] = accessor.to_string().into();
+    }
+    let answer = match (change::call(request, "PUT", kind.endpoint(), body.to_string()).await, accessor) {
+        // The servers refuse an accessor that is in use with the same status as any other invalid field.
+        (Err(refusal @ Refusal::Api { status: StatusCode::INTERNAL_SERVER_ERROR, .. }), Some(accessor)) => {
+            read_current(request, kind, accessor).await.map_err(|_| refusal)?
+        }
+        (result, _) => result?,
+    };
+    super::settle(request).await;
+    serde_json::from_value(field(&answer, id_field(kind)))
+        .map_err(|error| Refusal::Unknown { cause: error.to_string() })
+}
+
+async fn update(request: &PageRequest, kind: Kind, item: &Item, mut body: Value) -> Result<Uuid, Refusal> {
+    // The servers would keep the name, since they read an empty one as a missing field.
+    if !item.token_name.is_empty() && body["Name"] == "" {
+        return Err(Refusal::Invalid(
+            request.say(|| t!("The name of a token can be changed, but not removed.")).to_owned(),
+        ));
+    }
+    body[id_field(kind)] = item.id.to_string().into();
+    send_if_unchanged(request, "PUT", kind, item, body.to_string()).await?;
+    Ok(item.id)
+}
+
+/// Changes or deletes an item with check-and-set, and waits until this server has the state that the next page shows.
+pub(super) async fn send_if_unchanged(
+    request: &PageRequest,
+    method: &str,
+    kind: Kind,
+    item: &Item,
+    body: String,
+) -> Result<(), Refusal> {
+    let target = format!("{}/{}", kind.endpoint(), item.id);
+    let result = match change::call(request, method, &format!("{target}?cas={}", item.index), body.clone()).await {
+        Err(Refusal::Api { status: StatusCode::CONFLICT, .. }) => Err(Refusal::Conflict),
+        // Consul's servers cannot compare, so a change between these two requests goes unnoticed.
+        Err(Refusal::Api { status: StatusCode::NOT_IMPLEMENTED, .. }) => {
+            let is_unchanged = field(&read_current(request, kind, item.id).await?, "ModifyIndex") == item.index;
+            if is_unchanged { change::call(request, method, &target, body).await } else { Err(Refusal::Conflict) }
+        }
+        result => result,
+    };
+    if matches!(result, Ok(_) | Err(Refusal::Conflict)) {
+        super::settle(request).await;
+    }
+    result.map(|_| ())
+}
+
+async fn read_current(request: &PageRequest, kind: Kind, id: Uuid) -> Result<Answer, Refusal> {
+    change::call(request, "GET", &format!("{}/{id}?consistent", kind.endpoint()), String::new()).await
+}
+
+fn inputs(form: &Form, kind: Kind, stored: Option<&Draft>) -> Html {
+    let input = |name, title, hint, rows, field: fn(&Draft) -> &str| {
+        form.input(Input { name, title, hint, rows, stored: stored.map(field), is_required: false })
+    };
+    let names = t!("their names, with blanks between");
     html! {
-        @if kind != Kind::Token { (line("name", t!("Name"), &draft.name, t!("letters, digits, - and _"))) }
-        (line("description", t!("Description"), &draft.description, ""))
+        (input("name", t!("Name"), if kind == Kind::Token { "" } else { t!("letters, digits, - and _") }, 0, |it| &it.name))
+        (input("description", t!("Description"), "", 0, |it| &it.description))
         @if kind == Kind::Policy {
-            (area("rules", t!("Rules"), &draft.rules, "key_prefix \"app/\" { policy = \"read\" }", 16))
-            (line("datacenters", t!("Datacenters"), &draft.datacenters, t!("empty: all")))
+            (input("rules", t!("Rules"), "key_prefix \"app/\" { policy = \"read\" }", 16, |it| &it.rules))
+            (input("datacenters", t!("Datacenters"), t!("empty: all"), 0, |it| &it.datacenters))
+        } @else {
+            (input("policies", t!("Policies"), names, 0, |it| &it.policies))
+            @if kind == Kind::Token { (input("roles", t!("Roles"), names, 0, |it| &it.roles)) }
+            (input("services", t!("Service identities"), t!("one service a line; behind it datacenters, if not all"), 3, |it| &it.services))
+            (input("nodes", t!("Node identities"), t!("one node a line"), 3, |it| &it.nodes))
+            (input("templates", t!("Templated policies"), "builtin/service:web", 2, |it| &it.templates))
         }
-        @if has_grants { (line("policies", t!("Policies"), &draft.policies, t!("their names, with blanks between"))) }
-        @if kind == Kind::Token { (line("roles", t!("Roles"), &draft.roles, t!("their names, with blanks between"))) }
-        @if has_grants {
-            (area("services", t!("Service identities"), &draft.services, t!("one service a line; behind it datacenters, if not all"), 3))
-            (area("nodes", t!("Node identities"), &draft.nodes, t!("one node a line"), 3))
-            (area("templates", t!("Templated policies"), &draft.templates, "builtin/service:web", 2))
-        }
-        @if kind == Kind::Token && is_new {
-            (line("ttl", t!("Expires after"), &draft.ttl, t!("such as 24h; empty: never")))
-        }
-        @if kind == Kind::Token && draft.is_local && !is_new { input type="hidden" name="local" value="1"; }
-    }
-}
-
-fn line(name: &str, title: &str, value: &str, hint: &str) -> Html {
-    html! {
-        div .field {
-            label for=(name) { (title) }
-            input id=(name) name=(name) value=(value) autocomplete="off" spellcheck="false";
-            @if !hint.is_empty() { span .faint { (hint) } }
-        }
-    }
-}
-
-fn area(name: &str, title: &str, value: &str, hint: &str, rows: u8) -> Html {
-    html! {
-        div .field {
-            label for=(name) { (title) }
-            // Browsers drop one newline at the start of a `textarea`, so add one to preserve the value's own.
-            textarea id=(name) name=(name) spellcheck="false" rows=(rows) { "\n" (value) }
-            span .faint { (hint) }
+        @if kind == Kind::Token && stored.is_none() {
+            (input("ttl", t!("Expires after"), t!("such as 24h; empty: never"), 0, |it| &it.ttl))
         }
     }
 }
@@ -260,12 +288,11 @@ mod tests {
                 { "TemplateName": "builtin/service", "TemplateVariables": { "Name": "web" }, "Datacenters": [] },
             ],
         });
-        assert_eq!(draft.body(Kind::Role, None, "dc9"), expected);
+        assert_eq!(draft.body(Kind::Role, "dc9"), expected);
         let policy = Draft { name: "p".to_owned(), rules: "acl = \"read\"".to_owned(), ..Draft::default() };
-        let id = Uuid::from_u128(7);
         let expected = json!({
-            "ID": id.to_string(), "Name": "p", "Description": "", "Rules": "acl = \"read\"", "Datacenters": [],
+            "Name": "p", "Description": "", "Rules": "acl = \"read\"", "Datacenters": [],
         });
-        assert_eq!(policy.body(Kind::Policy, Some(id), "dc9"), expected);
+        assert_eq!(policy.body(Kind::Policy, "dc9"), expected);
     }
 }

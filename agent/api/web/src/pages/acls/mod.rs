@@ -3,6 +3,7 @@
 //! All three have the same parts, so that one [`Item`] and one form serve them. Changes go through the HTTP API, which
 //! checks them.
 
+mod delete;
 mod dependents;
 mod form;
 mod methods;
@@ -16,7 +17,6 @@ use agent_store::list::ListPage;
 use agent_store::query::{AclGrants, AclLink, AclPolicy, AclRoleRow, AclTokenRow};
 use maud::{Html, html};
 use shared_cluster::mark::Mark;
-use shared_cluster::operation::Confirmation;
 use shared_i18n::t;
 use shared_lists::field::{self, Field, Row, RowField};
 use shared_lists::filter::{Filter, quote};
@@ -25,13 +25,10 @@ use shared_lists::value::{Now, Value};
 use shared_time::WallTime;
 use uuid::Uuid;
 
-use self::dependents::Guard;
-use crate::change;
 use crate::elements::{self, Clock, Column, column, marked, shown, text};
 use crate::failure::{Failure, Hidden};
 use crate::links::{Links, ListAddress, ROWS};
-use crate::notices::Notice;
-use crate::request::{Drawn, PageRequest, PageResult, Reply, Scene, Submission, View};
+use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
 
 const TOKENS: &[Column] = &[
     column("TOKEN", "name", "name"),
@@ -96,6 +93,8 @@ impl Kind {
 #[derive(Clone, Default)]
 struct Item {
     id: Uuid,
+    /// The index of the last change.
+    index: u64,
     /// The name of a policy or role. For a token, its `Name`, or else its description, or else its accessor ID.
     name: String,
     /// The `Name` of a token, which most have not.
@@ -123,6 +122,7 @@ impl From<AclTokenRow> for Item {
         let name = name.map_or_else(|| fields.accessor.to_string(), String::clone);
         Self {
             id: fields.accessor,
+            index: token.modify_index,
             name,
             token_name: fields.name,
             description: fields.description,
@@ -144,6 +144,7 @@ impl From<&AclPolicy> for Item {
         let fields = policy.fields.clone();
         Self {
             id: fields.id,
+            index: policy.modify_index,
             name: fields.name,
             description: fields.description,
             rules: fields.rules,
@@ -158,6 +159,7 @@ impl From<AclRoleRow> for Item {
         let fields = role.fields.clone();
         Self {
             id: fields.id,
+            index: role.modify_index,
             name: fields.name,
             description: fields.description,
             policies,
@@ -213,7 +215,7 @@ pub(super) async fn page(request: PageRequest) -> PageResult {
     };
     match action {
         "edit" => form::page(request, kind, Some(item)).await,
-        "delete" => delete(request, kind, item).await,
+        "delete" => delete::page(request, kind, item).await,
         _ => {
             let draw = move |scene: &Scene<'_>| Drawn { content: draw_item(scene, kind, &item), title: item.name };
             View::new(draw).reply()
@@ -387,47 +389,4 @@ fn secret(scene: &Scene<'_>, secret: &str) -> Html {
 
 fn rules(rules: &str) -> String {
     rules.lines().map(text).collect::<Vec<_>>().join("\n")
-}
-
-/// Shows the confirmation dialog for deleting a token, policy or role, or handles its submission.
-async fn delete(request: PageRequest, kind: Kind, item: Item) -> PageResult {
-    let guard = Guard::read(&request, kind, &item, Confirmation::Yes).await;
-    let mut notice = None;
-    if let Submission::Genuine(fields) = &request.submission {
-        let target = format!("{}/{}", kind.endpoint(), item.id);
-        let answer = if guard.is_confirmed(fields) {
-            change::call(&request, "DELETE", &target, String::new())
-                .await
-                .map(|_| ())
-                .map_err(|error| request.say(|| error.to_string()))
-        } else {
-            Err(change::unconfirmed(&request))
-        };
-        match answer {
-            Ok(()) => {
-                settle(&request).await;
-                let text = request.say(|| t!("{key} was deleted", key = item.name));
-                let list = request.links.page(&["acls", kind.path()]);
-                return Ok(request.done(&list, Notice { mark: Mark::Good, text }));
-            }
-            Err(text) => notice = Some(Notice { mark: Mark::Failed, text }),
-        }
-    }
-    let draw = move |scene: &Scene<'_>| {
-        let effect = match kind {
-            Kind::Token => t!("Programs that use this token lose their access at once."),
-            Kind::Policy | Kind::Role => t!("Tokens that have it lose these permissions at once."),
-        };
-        let content = html! {
-            h1 { (t!("Delete")) " " (shown(&item.name)) }
-            form .dialog method="post" {
-                (scene.token.field())
-                p { (marked(Mark::Warning, effect)) }
-                (guard.draw())
-                (change::buttons(t!("Delete"), &address(scene.links, kind, item.id, "")))
-            }
-        };
-        Drawn { title: t!("Delete").to_owned(), content }
-    };
-    Ok(Reply::View(View { notice, ..View::new(draw) }))
 }
