@@ -11,6 +11,7 @@ use bytes::{BufMut, BytesMut};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
 
 use super::*;
 
@@ -324,16 +325,21 @@ async fn long_calls_cancelled_together_all_drop_their_handlers() {
 #[tokio::test]
 async fn long_calls_leave_capacity_for_others() {
     let fixture = Fixture::new().await;
-    let long = (0..BLOCKING_QUERIES.max())
-        .map(|_| fixture.pool.call_long(fixture.address, Service::Backend, Bytes::new(), LONG));
-    let others = async {
-        let all = u32::try_from(BLOCKING_QUERIES.max()).expect("a number");
-        fixture.begun.acquire_many(all).await.expect("all begun").forget();
-        let answer = fixture.ask(Service::Raft, b"other", LONG).await;
-        fixture.gate.add_permits(BLOCKING_QUERIES.max());
-        answer
-    };
-    let (answers, other) = tokio::join!(futures_util::future::join_all(long), others);
+    // Each call has a task, as in the agent. One task would poll all of them again whenever its budget ends.
+    let mut long = JoinSet::new();
+    for _ in 0..BLOCKING_QUERIES.max() {
+        let pool = fixture.pool.clone();
+        let address = fixture.address;
+        long.spawn(async move { pool.call_long(address, Service::Backend, Bytes::new(), LONG).await });
+    }
+    let all = u32::try_from(BLOCKING_QUERIES.max()).expect("a number");
+    tokio::select! {
+        answer = long.join_next() => panic!("answered before all had begun: {answer:?}"),
+        begun = fixture.begun.acquire_many(all) => begun.expect("all begun").forget(),
+    }
+    let other = fixture.ask(Service::Raft, b"other", LONG).await;
+    fixture.gate.add_permits(BLOCKING_QUERIES.max());
+    let answers = long.join_all().await;
     assert!(answers.iter().all(Result::is_ok), "{:?}", answers.iter().find(|answer| answer.is_err()));
     assert_eq!(&other.expect("an answer")[..], b"other");
 }
