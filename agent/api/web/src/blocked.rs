@@ -6,7 +6,7 @@
 use agent_backend::Call;
 use agent_backend::calls::acl::{PolicyList, PolicyRead, RoleList, RoleRead, TokenList, TokenRead};
 use agent_backend::calls::catalog::CatalogNode;
-use agent_backend::calls::health::ServiceHealth;
+use agent_backend::calls::health::{NodeChecks, ServiceHealth};
 use agent_backend::calls::kv::{KvGet, KvKeys, KvList};
 use agent_backend::calls::login::{MethodList, RuleList};
 use agent_backend::calls::operator::AutopilotGet;
@@ -138,6 +138,7 @@ page_reads! {
         ListOf::Sessions | ListOf::Locks => blocked.path("session/list"),
     },
     MethodList: |_, blocked| blocked.path("acl/auth-methods"),
+    NodeChecks: |it, blocked| blocked.node(&it.node),
     NodeSessions: |it, blocked| blocked.named(&["session/node/"], &it.node),
     PolicyList: |_, blocked| blocked.path("acl/policies"),
     PolicyRead: |it, blocked| match it {

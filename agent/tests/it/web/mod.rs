@@ -15,6 +15,7 @@ mod impact;
 mod keyboard;
 mod layout;
 mod live;
+mod node_changes;
 mod other_sites;
 mod pages;
 mod partition;

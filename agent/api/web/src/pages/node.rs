@@ -5,19 +5,20 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use agent_backend::calls::session::NodeSessions;
-use agent_store::command::CheckStatus;
+use agent_store::command::{CheckFields, CheckStatus};
 use agent_store::query::{Check, NodeHealth, Service, Session};
 use maud::{Html, html};
 use shared_acl::Resource;
+use shared_cluster::mark::Mark;
 use shared_cluster::member;
 use shared_go::addr::host_optional_port;
 use shared_i18n::t;
 use shared_text::format;
 
-use super::node_record::{Node, maintenance, program, status};
+use super::node_record::{Node, program, status};
 use super::service::{anchor, check_status, flapping, history, since};
 use super::{lock, node_changes};
-use crate::elements::{self, Age, first_line, shown, text};
+use crate::elements::{self, Age, first_line, marked, shown, text};
 use crate::links::query;
 use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
 
@@ -39,7 +40,8 @@ fn draw(scene: &Scene<'_>, node: &Node, sessions: &[Arc<Session>]) -> Html {
             (actions(scene, node))
         }
         @if let Some(explanation) = explanation(node) { p { (text(&explanation)) } }
-        @if let Some(line) = node.record.as_ref().and_then(|record| maintenance(&record.checks)) { p { (line) } }
+        @if let Some(line) = node.maintenance_line(None) { p { (line) } }
+        @for (check, is_on) in node.unsynced_maintenance() { (unsynced_maintenance(scene, node, check, is_on)) }
         (facts(node))
         @if let Some(record) = &node.record {
             section .panel aria-labelledby="checks" {
@@ -55,6 +57,23 @@ fn draw(scene: &Scene<'_>, node: &Node, sessions: &[Arc<Session>]) -> Html {
             }
         }
         @if !sessions.is_empty() { (session_panel(scene, node, sessions)) }
+    }
+}
+
+/// Says that maintenance mode has begun or ended at the agent but not in the catalog, with a link to its dialog.
+fn unsynced_maintenance(scene: &Scene<'_>, node: &Node, check: &CheckFields, is_on: bool) -> Html {
+    let what = if check.service_id.is_empty() { &node.name } else { &check.service_id };
+    let warning = if is_on {
+        t!("The catalog does not have the maintenance of {what} yet: DNS and health queries still return it.", what)
+    } else {
+        t!("The catalog still has the ended maintenance of {what}: DNS and health queries still exclude it.", what)
+    };
+    let dialog = scene.links.page(&["nodes", &node.name, "maintenance"]) + &query([("service", &*check.service_id)]);
+    html! {
+        p {
+            (marked(Mark::Warning, &warning)) " " (t!("The agent retries until the servers take the change."))
+            @if is_on { " " a href=(dialog) { (t!("End the maintenance")) } }
+        }
     }
 }
 
@@ -75,7 +94,7 @@ fn session_panel(scene: &Scene<'_>, node: &Node, sessions: &[Arc<Session>]) -> H
 fn actions(scene: &Scene<'_>, node: &Node) -> Html {
     html! {
         div .actions {
-            @for change in node_changes::CHANGES.iter().filter(|change| node_changes::is_offered(scene.cluster, node, change.kind)) {
+            @for change in node_changes::CHANGES.iter().filter(|change| change.is_offered(scene.cluster, node)) {
                 a href=(scene.links.page(&["nodes", &node.name, change.path])) aria-keyshortcuts=(change.key) { ((change.title)()) }
             }
         }

@@ -1,33 +1,34 @@
-//! The dialogs that change a node: leave, force-leave, prune, maintenance, leadership, removal from Raft. Sentences,
-//! impact and confirmation are those of the console.
+//! The dialogs that change a node: leave, force-leave, prune, maintenance, leadership, removal from Raft. They draw what
+//! [`NodeChange`] decides, as the console's dialogs do.
 
+use agent_backend::calls::health::NodeChecks;
 use agent_backend::calls::operator::AutopilotGet;
 use maud::{Html, html};
-use shared_cluster::change_request::ChangeRequest;
-use shared_cluster::impact::{self, QuorumImpact};
+use shared_cluster::impact::QuorumImpact;
 use shared_cluster::mark::Mark;
 use shared_cluster::member::is_server;
-use shared_cluster::operation::{Confirmation, LOSE_QUORUM, OperationKind, Target};
-use shared_cluster::server::ServerRole;
-use shared_cluster::service_impact::{Disruption, ServiceImpact};
+use shared_cluster::node_change::{Instance, Maintenance, NodeChange, NodeFacts};
+use shared_cluster::operation::OperationKind;
+use shared_cluster::service_impact::ServiceImpact;
 use shared_cluster::shell::Shell;
-use shared_cluster::wording;
 use shared_cluster::wording::consequences::{self, Lead, Sentence};
+use shared_events::consul_server;
 use shared_i18n::t;
 use shared_lists::health::maintenance_id;
 
-use super::node_record::{Node, applies};
+use super::node_record::Node;
 use super::service_impact;
 use crate::change;
 use crate::cluster::Cluster;
-use crate::elements::{first_line, glyph, marked, shown, text};
+use crate::elements::{glyph, marked, shown, text};
 use crate::form::{Fields, Form, Input, Refusal, hidden};
+use crate::links::query;
 use crate::notices::Notice;
 use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
 
 /// A change that the page of a node offers.
 pub(super) struct Change {
-    pub(super) kind: OperationKind,
+    kind: OperationKind,
     /// The key that triggers the same change in the console.
     pub(super) key: &'static str,
     pub(super) title: fn() -> &'static str,
@@ -48,78 +49,62 @@ pub(super) fn find(path: &str) -> Option<&'static Change> {
     CHANGES.iter().find(|change| change.path == path)
 }
 
-/// Whether the change makes sense for the node now.
-pub(super) fn is_offered(cluster: &Cluster, node: &Node, kind: OperationKind) -> bool {
-    let server = cluster.servers.iter().find(|server| server.in_raft && server.node == node.name);
-    match kind {
-        OperationKind::Transfer => {
-            server.is_some_and(|it| it.vote == Some(true) && it.up != Some(false) && it.role != ServerRole::Leader)
+impl Change {
+    pub(super) fn is_offered(&self, cluster: &Cluster, node: &Node) -> bool {
+        self.of(node, None, &Fields::default()).obstacle(&node.facts(cluster)).is_none()
+    }
+
+    /// The change that a form with these fields asks for. `service` is the ID of the instance that the URL names.
+    fn of(&self, node: &Node, service: Option<&str>, fields: &Fields) -> NodeChange {
+        match self.kind {
+            OperationKind::Leave => NodeChange::Leave,
+            OperationKind::ForceLeave => NodeChange::ForceLeave { prune: fields.get("prune").is_some() },
+            OperationKind::Prune => NodeChange::Prune,
+            OperationKind::Transfer => NodeChange::Transfer,
+            OperationKind::RemovePeer => NodeChange::RemovePeer,
+            _ => {
+                let is_on = node.maintenance_check(service).is_some();
+                NodeChange::Maintain(Maintenance {
+                    instance: service
+                        .map(|id| Instance { id: id.to_owned(), service: node.service_name(id).to_owned() }),
+                    is_on,
+                    // A returned form keeps its intent, whatever another user has done since it was drawn.
+                    enables: fields.get("enable").map_or(!is_on, |enables| enables == "true"),
+                    reason: fields.text("reason").to_owned(),
+                })
+            }
         }
-        // Removal is offered only for a server that is not known to be up, because a running server would be added
-        // again.
-        OperationKind::RemovePeer => server.is_some_and(|server| server.up != Some(true)),
-        kind => applies(node, kind),
     }
 }
 
 /// A dialog with the current facts about its change. A submitted form is checked against these same facts.
 struct Dialog {
-    change: &'static Change,
+    row: &'static Change,
+    change: NodeChange,
     node: Node,
-    impact: Option<QuorumImpact>,
     /// The effect on services; `None` for a change that takes no instance out of service.
     service_impact: Option<ServiceImpact>,
-    confirmation: Confirmation,
     /// Whether autopilot removes servers that stay down. None if that is unknown, or for other changes than leave.
     removes_dead: Option<bool>,
-    /// The service instance whose maintenance mode changes. `None` means the whole node.
-    service: Option<String>,
-    /// Turns maintenance mode on, not off.
-    enables: bool,
-    fields: Fields,
 }
 
-pub(super) async fn page(request: PageRequest, node: Node, change: &'static Change) -> PageResult {
+pub(super) async fn page(request: PageRequest, node: Node, row: &'static Change) -> PageResult {
     // Without the state of the servers, the dialog would call the loss of a voter harmless.
-    if change.kind != OperationKind::Maintain && node.member.as_ref().is_some_and(is_server) {
+    if row.kind != OperationKind::Maintain && node.member.as_ref().is_some_and(is_server) {
         request.reader.require_servers()?;
     }
     let form = Form::new(&request);
-    let fields = form.returned().cloned().unwrap_or_default();
-    let mut dialog = Dialog::new(&request, node, change, fields);
-    if change.kind == OperationKind::Leave
-        && let Ok(Some(autopilot)) = request.reader.read(AutopilotGet).await
-    {
-        dialog.removes_dead = Some(autopilot.fields.cleanup_dead_servers);
-    }
-    if let Some(disruption) = dialog.disruption() {
-        let impact = service_impact::of_node(&request, disruption).await;
-        let words = match &dialog.service {
-            Some(service) if change.kind == OperationKind::Maintain => service,
-            _ => &dialog.node.name,
-        };
-        dialog.confirmation = dialog.confirmation.or_words_if(impact.is_severe(), words);
-        dialog.service_impact = Some(impact);
-    }
-    let is_possible = dialog.is_possible(&request);
-    let is_in_maintenance = dialog.node.is_in_maintenance(&maintenance_id(dialog.service.as_deref()));
-    let state = (is_possible, change.kind == OperationKind::Maintain && is_in_maintenance);
-    let form = form.based_on(state).confirmed_by(dialog.confirmation.clone());
+    let dialog = Dialog::read(&request, node, row, &form.returned().cloned().unwrap_or_default()).await;
+    let facts = dialog.facts(&request.cluster);
+    let is_possible = dialog.change.obstacle(&facts).is_none() && !dialog.is_elsewhere(&request.cluster);
+    let is_severe = dialog.service_impact.as_ref().is_some_and(ServiceImpact::is_severe);
+    let state = (is_possible, dialog.maintenance().map(|maintenance| maintenance.is_on));
+    let form = form.based_on(state).confirmed_by(dialog.change.confirmation(&facts, is_severe));
     if form.submitted()?.is_some() {
-        if !is_possible {
-            return Err(Refusal::Conflict.into());
-        }
-        let name = &dialog.node.name;
-        let warning = change::send(&request, &dialog.request(&request.cluster)).await?.warning;
-        if change.kind == OperationKind::Leave && warning.is_none() {
-            return left(name.clone());
-        }
-        let mark = if warning.is_some() { Mark::Warning } else { Mark::Good };
-        let text = warning.unwrap_or_else(|| request.say(|| t!("{change}: done", change = (change.title)())));
-        return Ok(request.done(&request.links.node(name), Notice { mark, text }));
+        return if is_possible { dialog.send(&request).await } else { Err(Refusal::Conflict.into()) };
     }
     let draw = move |scene: &Scene<'_>| Drawn {
-        title: format!("{}: {}", (change.title)(), dialog.node.name),
+        title: format!("{}: {}", (row.title)(), dialog.node.name),
         content: dialog.draw(scene, &form),
     };
     View::new(draw).reply()
@@ -134,135 +119,135 @@ fn left(name: String) -> PageResult {
     View::new(draw).reply()
 }
 
+/// Whether the leader's catalog has the change. An agent accepts maintenance also while it reaches no leader.
+async fn is_in_catalog(request: &PageRequest, node: &str, maintenance: &Maintenance) -> bool {
+    let call = NodeChecks { node: node.to_owned() };
+    let id = maintenance_id(maintenance.instance.as_ref().map(|instance| instance.id.as_str()));
+    let checks = request.reader.read_current(call.clone()).await;
+    let is_written = checks.is_ok_and(|checks| checks.iter().any(|it| it.fields.id == id) == maintenance.enables);
+    if is_written {
+        request.reader.settle(call).await;
+    }
+    is_written
+}
+
 impl Dialog {
-    fn new(request: &PageRequest, node: Node, change: &'static Change, fields: Fields) -> Self {
-        let cluster = &request.cluster;
-        let is_forced = change.kind != OperationKind::Leave;
-        let costs = matches!(
-            change.kind,
-            OperationKind::Leave | OperationKind::ForceLeave | OperationKind::Prune | OperationKind::RemovePeer
-        );
-        let impact = if costs { impact::leaving(&cluster.servers, &node.name, is_forced) } else { None };
-        let target = Target {
-            name: &node.name,
-            is_server: node.member.as_ref().is_some_and(is_server),
-            impact: impact.as_ref(),
-            has_leader: cluster.raft.has_leader(),
-        };
-        let confirmation = Confirmation::required(change.kind, target);
-        let service = request.query.iter().find(|(name, _)| name == "service").map(|(_, id)| id.clone());
-        // The form carries whether it enables or disables maintenance, so that submitting it twice does not undo the
-        // change.
-        let enables = match fields.get("enable") {
-            Some(value) => value == "true",
-            None => !node.is_in_maintenance(&maintenance_id(service.as_deref())),
-        };
-        Self { change, impact, service_impact: None, confirmation, removes_dead: None, service, enables, fields, node }
-    }
-
-    fn disruption(&self) -> Option<Disruption> {
-        let node = self.node.name.clone();
-        match (self.change.kind, self.service.clone()) {
-            (OperationKind::Leave | OperationKind::ForceLeave | OperationKind::Prune, _) => {
-                Some(Disruption::NodeLoss(node))
-            }
-            (OperationKind::Maintain, Some(id)) if self.enables => Some(Disruption::InstanceMaintenance { node, id }),
-            (OperationKind::Maintain, None) if self.enables => Some(Disruption::NodeMaintenance(node)),
+    async fn read(request: &PageRequest, node: Node, row: &'static Change, fields: &Fields) -> Self {
+        let service = request.query.iter().find(|(name, _)| name == "service").map(|(_, id)| id.as_str());
+        let change = row.of(&node, service, fields);
+        let autopilot = match change {
+            NodeChange::Leave => request.reader.read(AutopilotGet).await.ok().flatten(),
             _ => None,
+        };
+        let service_impact = match change.disruption(&node.name) {
+            Some(disruption) => Some(service_impact::of_node(request, disruption).await),
+            None => None,
+        };
+        let removes_dead = autopilot.map(|autopilot| autopilot.fields.cleanup_dead_servers);
+        Self { row, change, node, service_impact, removes_dead }
+    }
+
+    fn facts<'a>(&'a self, cluster: &'a Cluster) -> NodeFacts<'a> {
+        let last_outage_ms = cluster.last_outage_ms();
+        NodeFacts { removes_dead: self.removes_dead, last_outage_ms, ..self.node.facts(cluster) }
+    }
+
+    fn maintenance(&self) -> Option<&Maintenance> {
+        if let NodeChange::Maintain(maintenance) = &self.change { Some(maintenance) } else { None }
+    }
+
+    /// The ID of the service instance whose maintenance mode changes.
+    fn service(&self) -> Option<&str> {
+        Some(&self.maintenance()?.instance.as_ref()?.id)
+    }
+
+    /// Whether only another agent than this one can make the change.
+    fn is_elsewhere(&self, cluster: &Cluster) -> bool {
+        self.change.needs_own_agent() && self.node.name != cluster.node_name
+    }
+
+    /// Makes the change, and leads to the page that shows its result.
+    async fn send(&self, request: &PageRequest) -> PageResult {
+        let name = &self.node.name;
+        let change = self.row.title;
+        let mut warning = change::send(request, &self.change.request(&self.facts(&request.cluster))).await?.warning;
+        if self.change == NodeChange::Leave && warning.is_none() {
+            return left(name.clone());
         }
-    }
-
-    /// Whether the node's own agent must make the change. Leave and maintenance act on the agent that receives the
-    /// request.
-    fn is_of_own_agent(&self) -> bool {
-        matches!(self.change.kind, OperationKind::Leave | OperationKind::Maintain)
-    }
-
-    fn is_possible(&self, request: &PageRequest) -> bool {
-        let is_here = !self.is_of_own_agent() || self.node.name == request.cluster.node_name;
-        is_here && is_offered(&request.cluster, &self.node, self.change.kind)
-    }
-
-    fn request(&self, cluster: &Cluster) -> ChangeRequest {
-        let node = self.node.name.clone();
-        let id = || cluster.servers.iter().find(|server| server.node == node).map(|server| server.id.clone());
-        match self.change.kind {
-            OperationKind::Leave => {
-                ChangeRequest::Leave { lose_quorum: self.confirmation == Confirmation::Words(LOSE_QUORUM.to_owned()) }
-            }
-            OperationKind::ForceLeave => ChangeRequest::ForceLeave { node, prune: self.fields.get("prune").is_some() },
-            OperationKind::Prune => ChangeRequest::ForceLeave { node, prune: true },
-            OperationKind::Transfer => ChangeRequest::Transfer { to: id() },
-            OperationKind::RemovePeer => ChangeRequest::RemovePeer { id: id().unwrap_or_default() },
-            _ => ChangeRequest::Maintain {
-                service: self.service.clone(),
-                enable: self.enables,
-                reason: self.fields.text("reason").to_owned(),
-            },
+        if let Some(maintenance) = self.maintenance()
+            && !is_in_catalog(request, name, maintenance).await
+        {
+            let text = || t!("{change}: the agent has accepted it, but no leader has confirmed it", change = change());
+            warning = Some(request.say(text));
         }
+        let mark = if warning.is_some() { Mark::Warning } else { Mark::Good };
+        let text = warning.unwrap_or_else(|| request.say(|| t!("{change}: done", change = change())));
+        let page = if self.change.prunes() { request.links.page(&["nodes"]) } else { request.links.node(name) };
+        Ok(request.done(&page, Notice { mark, text }))
     }
 
     fn draw(&self, scene: &Scene<'_>, form: &Form) -> Html {
         let name = &self.node.name;
-        let cluster = scene.cluster;
-        let is_here = name == &cluster.node_name;
         let back = scene.links.node(name);
-        let is_possible = is_offered(cluster, &self.node, self.change.kind);
-        let is_elsewhere = self.is_of_own_agent() && !is_here;
-        let effects = html! {
-            div .dialog {
-                @if !is_possible { p { (marked(Mark::Failed, t!("This is not possible in its current state."))) } }
-                @if self.change.kind == OperationKind::Leave {
-                    p { (t!("It leaves {cluster}, and its agent process stops.", cluster = scene.links.datacenter)) }
-                }
-                (sentences(&self.before(scene)))
-                @if let Some(impact) = &self.impact {
-                    (impact_table(name, self.change.kind, impact))
-                    (sentences(consequences::safer(impact).as_slice()))
-                }
-                @if let Some(impact) = &self.service_impact { (change::effects(|named_max| impact.lines(named_max))) }
-                (sentences(&self.after(cluster)))
-                @if let Some(command) = self.request(cluster).shell(Shell { program: "agent", address: &self.address(scene) }) {
-                    p { span .faint { (t!("command")) } " " code { (text(&command)) } }
-                }
-                @if !is_possible {
-                    p { a .button href=(back) { (t!("Back")) } }
-                } @else if is_elsewhere {
-                    p {
-                        (marked(Mark::Warning, &t!("Only {name}'s own agent can do this. Run the command on its host, or open its page:", name = text(name)))) " "
-                        a href=(self.own_page(scene)) { (self.address(scene)) }
-                    }
-                    p { a .button href=(back) { (t!("Back")) } }
-                }
-            }
-        };
+        let effects = self.effects(scene);
+        let back_button = html! { p { a .button href=(back) { (t!("Back")) } } };
         html! {
-            h1 { ((self.change.title)()) " " (text(name)) }
-            @if !is_possible || is_elsewhere { (effects) }
-            // The effects of maintenance depend on whether the form begins or ends it, so they must stay with it.
-            @else if self.change.kind == OperationKind::Maintain { (self.form(form, &effects, &back)) }
-            @else { (effects) (self.form(form, &html! {}, &back)) }
+            h1 { ((self.row.title)()) " " (text(name)) }
+            @if let Some(obstacle) = self.change.obstacle(&self.facts(scene.cluster)) {
+                div .dialog { p { (marked(Mark::Failed, &obstacle.to_string())) } (self.present_maintenance()) (back_button) }
+            } @else if self.is_elsewhere(scene.cluster) {
+                div .dialog { (effects) (self.way_to_own_agent(scene)) (back_button) }
+            } @else if self.maintenance().is_some() {
+                // The effects of maintenance depend on whether the form begins or ends it, so they must stay with it.
+                (self.form(form, &effects, &back))
+            } @else {
+                div .dialog { (effects) }
+                (self.form(form, &html! {}, &back))
+            }
         }
     }
 
+    fn effects(&self, scene: &Scene<'_>) -> Html {
+        let name = &self.node.name;
+        let cluster = &scene.links.datacenter;
+        let facts = self.facts(scene.cluster);
+        let impact = self.change.impact(&facts);
+        let command = self.change.request(&facts).shell(Shell { program: "agent", address: &self.address(scene) });
+        html! {
+            (self.present_maintenance())
+            @if self.change == NodeChange::Leave { p { (t!("It leaves {cluster}, and its agent process stops.", cluster)) } }
+            @if self.change.removes_peer() { (sentences(&consequences::quorum(name, cluster, impact.as_ref()))) }
+            @if let Some(impact) = &impact {
+                (impact_table(name, self.row.kind, impact))
+                (sentences(consequences::safer(impact).as_slice()))
+            }
+            @if let Some(impact) = &self.service_impact { (change::effects(|named_max| impact.lines(named_max))) }
+            (sentences(&self.change.sentences(&facts)))
+            @if let Some(command) = command { p { span .faint { (t!("command")) } " " code { (text(&command)) } } }
+        }
+    }
+
+    /// The reason of the maintenance that the dialog is about, if that is on.
+    fn present_maintenance(&self) -> Html {
+        let line = self.maintenance().and_then(|_| self.node.maintenance_line(self.service()));
+        html! { @if let Some(line) = line { p { (line) } } }
+    }
+
     fn form(&self, form: &Form, effects: &Html, back: &str) -> Html {
-        let action = match self.change.kind {
-            OperationKind::Maintain if self.enables => t!("Enable"),
-            OperationKind::Maintain => t!("Disable"),
-            _ => (self.change.title)(),
+        let action = match self.maintenance() {
+            Some(Maintenance { enables: true, .. }) => t!("Enable"),
+            Some(_) => t!("Disable"),
+            None => (self.row.title)(),
         };
         let content = html! {
             (effects)
-            @if self.change.kind == OperationKind::Maintain {
-                (hidden("enable", &self.enables.to_string()))
-                @let id = maintenance_id(self.service.as_deref());
-                @let check = self.node.record.iter().flat_map(|record| &record.checks).find(|check| check.fields.id == id);
-                @if let Some(check) = check { p { (marked(Mark::Suspect, &wording::maintenance(&first_line(&check.fields.notes)))) } }
-                @if self.enables { (form.input(Input { name: "reason", title: t!("Reason"), ..Input::default() })) }
+            @if let Some(Maintenance { enables, .. }) = self.maintenance() {
+                (hidden("enable", &enables.to_string()))
+                @if *enables { (form.input(Input { name: "reason", title: t!("Reason"), ..Input::default() })) }
             }
-            @if self.change.kind == OperationKind::ForceLeave {
+            @if let NodeChange::ForceLeave { prune } = self.change {
                 label {
-                    input type="checkbox" name="prune" value="1" checked[self.fields.get("prune").is_some()];
+                    input type="checkbox" name="prune" value="1" checked[prune];
                     " " (t!("also prune: forget {node} now instead of listing it as left", node = shown(&self.node.name)))
                 }
             }
@@ -270,37 +255,26 @@ impl Dialog {
         form.draw(&content, &change::buttons(action, back))
     }
 
-    /// The effect of the change on the quorum.
-    fn before(&self, scene: &Scene<'_>) -> Vec<Sentence> {
-        match self.change.kind {
-            OperationKind::Maintain | OperationKind::Transfer => Vec::new(),
-            _ => consequences::quorum(&self.node.name, &scene.links.datacenter, self.impact.as_ref()),
-        }
-    }
-
-    fn after(&self, cluster: &Cluster) -> Vec<Sentence> {
-        let name = &self.node.name;
-        let has_leader = cluster.raft.leader_info().is_some();
-        let server = cluster.servers.iter().find(|server| server.node == *name);
-        match self.change.kind {
-            OperationKind::Leave => consequences::leave(self.impact.is_some(), self.removes_dead),
-            OperationKind::ForceLeave => consequences::force_leave(has_leader),
-            OperationKind::Prune => consequences::prune(name, has_leader),
-            OperationKind::RemovePeer => {
-                consequences::remove_peer(name, server.and_then(|server| server.up), has_leader)
+    /// Says where the change can be made. A Consul agent has no page for it.
+    fn way_to_own_agent(&self, scene: &Scene<'_>) -> Html {
+        let name = text(&self.node.name);
+        let has_page = self.node.member.as_ref().is_some_and(|member| consul_server::is_quorate(&member.tags));
+        html! {
+            p {
+                @if has_page {
+                    (marked(Mark::Warning, &t!("Only {name}'s own agent can do this. Run the command on its host, or open its page:", name))) " "
+                    a href=(self.own_page(scene)) { (self.address(scene)) }
+                } @else {
+                    (marked(Mark::Warning, &t!("Only {name}'s own agent can do this. Run the command on its host.", name)))
+                }
             }
-            OperationKind::Transfer => consequences::successor(server)
-                .into_iter()
-                .chain([consequences::transfer(cluster.last_outage_ms())])
-                .collect(),
-            _ => consequences::maintenance(name, self.service.as_deref(), self.enables),
         }
     }
 
     /// Returns the HTTP address of the agent that makes the change. It assumes this agent's port, and has `https://` if
     /// that port serves TLS.
     fn address(&self, scene: &Scene<'_>) -> String {
-        let member = if self.is_of_own_agent() { self.node.member.as_ref() } else { None };
+        let member = if self.change.needs_own_agent() { self.node.member.as_ref() } else { None };
         let own = scene.cluster.member(&scene.cluster.node_name);
         let host = member.or(own).map_or("127.0.0.1", |member| &member.address);
         let address = shared_go::addr::host_port(host, scene.port);
@@ -309,10 +283,8 @@ impl Dialog {
 
     fn own_page(&self, scene: &Scene<'_>) -> String {
         let scheme = if scene.is_https { "" } else { "http://" };
-        let page = scene.links.page(&["nodes", &self.node.name, self.change.path]);
-        let query =
-            self.service.as_ref().map(|id| format!("?service={}", shared_go::url::query(id))).unwrap_or_default();
-        format!("{scheme}{}{page}{query}", self.address(scene))
+        let page = scene.links.page(&["nodes", &self.node.name, self.row.path]);
+        format!("{scheme}{}{page}{}", self.address(scene), query([("service", self.service().unwrap_or_default())]))
     }
 }
 

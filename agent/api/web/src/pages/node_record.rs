@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
+use agent_store::command::CheckFields;
 use agent_store::list::{CheckHistory, ListOf};
 use agent_store::query::{Check, NodeHealth};
 use agent_stream::snapshot::Key;
 use maud::Html;
 use shared_cluster::mark::Mark;
-use shared_cluster::node_change::member_obstacle;
-use shared_cluster::operation::OperationKind;
+use shared_cluster::node_change::NodeFacts;
 use shared_cluster::server::ServerRow;
 use shared_cluster::wording;
 use shared_events::{Body, MemberReport, MemberState, MemberStatus, Pool, consul_server};
 use shared_i18n::t;
-use shared_lists::health::maintenance_id;
+use shared_lists::health::{is_maintenance, maintenance_id};
 use shared_time::WallTime;
 
 use crate::cluster::Cluster;
@@ -30,6 +30,9 @@ pub(super) struct Node {
     pub(super) report: Option<(MemberReport, WallTime)>,
     pub(super) record: Option<NodeHealth>,
     pub(super) histories: Vec<CheckHistory>,
+    /// For this agent's own node, the checks of maintenance mode as the agent has them. The catalog gets them only while
+    /// there is a leader.
+    own_maintenance: Option<Vec<CheckFields>>,
 }
 
 pub(super) async fn load(request: &PageRequest) -> Result<Node, Failure> {
@@ -57,26 +60,66 @@ pub(super) async fn load(request: &PageRequest) -> Result<Node, Failure> {
             Body::Member(report) => Some((report.report().clone(), event.time)),
             _ => None,
         });
-    Ok(Node { name, member, report, record, histories: page.histories.clone() })
+    let own_maintenance = (name == request.cluster.node_name).then(|| own_maintenance(request, record.as_ref()));
+    Ok(Node { name, member, report, record, histories: page.histories.clone(), own_maintenance })
+}
+
+/// Returns this agent's checks of maintenance mode: that of the node, and those of the instances that the user sees.
+fn own_maintenance(request: &PageRequest, record: Option<&NodeHealth>) -> Vec<CheckFields> {
+    let mut checks: Vec<CheckFields> = (request.web.agent.local)
+        .with_state(|state| state.checks().values().filter(|check| is_maintenance(&check.id)).cloned().collect());
+    let is_shown = |id: &str| record.is_some_and(|record| record.services.iter().any(|it| it.fields.id == id));
+    checks.retain(|check| check.service_id.is_empty() || is_shown(&check.service_id));
+    checks
 }
 
 impl Node {
-    /// Whether the node has the check with this ID, which maintenance mode registers.
-    pub(super) fn is_in_maintenance(&self, check: &str) -> bool {
-        self.record.as_ref().is_some_and(|record| record.checks.iter().any(|it| it.fields.id == check))
+    pub(super) fn facts<'a>(&'a self, cluster: &'a Cluster) -> NodeFacts<'a> {
+        NodeFacts::new(&self.name, self.member.as_ref(), &cluster.servers, &cluster.raft)
+    }
+
+    /// The name of the service of an instance, or its ID if the catalog lacks it.
+    pub(super) fn service_name<'a>(&'a self, id: &'a str) -> &'a str {
+        let mut services = self.record.iter().flat_map(|record| &record.services);
+        services.find(|service| service.fields.id == id).map_or(id, |service| &service.fields.name)
+    }
+
+    /// The check of maintenance mode of the node, or of the instance with this ID, while that mode is on.
+    pub(super) fn maintenance_check(&self, service: Option<&str>) -> Option<&CheckFields> {
+        let id = maintenance_id(service);
+        match &self.own_maintenance {
+            Some(own) => own.iter().find(|check| check.id == id),
+            None => self.maintenance_in_catalog().find(|check| check.id == id),
+        }
+    }
+
+    pub(super) fn maintenance_line(&self, service: Option<&str>) -> Option<Html> {
+        self.maintenance_check(service).map(reason_line)
+    }
+
+    /// The checks of maintenance mode that only this agent or only the catalog has, each with whether it is the agent's.
+    pub(super) fn unsynced_maintenance(&self) -> Vec<(&CheckFields, bool)> {
+        let (Some(own), Some(_)) = (&self.own_maintenance, &self.record) else { return Vec::new() };
+        let in_catalog: Vec<&CheckFields> = self.maintenance_in_catalog().collect();
+        let begun = own.iter().filter(|check| in_catalog.iter().all(|other| other.id != check.id));
+        let ended = in_catalog.iter().copied().filter(|check| own.iter().all(|other| other.id != check.id));
+        begun.map(|check| (check, true)).chain(ended.map(|check| (check, false))).collect()
+    }
+
+    fn maintenance_in_catalog(&self) -> impl Iterator<Item = &CheckFields> {
+        let checks = self.record.iter().flat_map(|record| &record.checks);
+        checks.map(|check| &check.fields).filter(|check| is_maintenance(&check.id))
     }
 }
 
 /// Draws `◐ in maintenance: kernel update` if a node's checks include the check of maintenance mode.
 pub(super) fn maintenance(checks: &[Arc<Check>]) -> Option<Html> {
     let id = maintenance_id(None);
-    let check = checks.iter().find(|check| check.fields.id == id)?;
-    Some(marked(Mark::Suspect, &wording::maintenance(&first_line(&check.fields.notes))))
+    checks.iter().find(|check| check.fields.id == id).map(|check| reason_line(&check.fields))
 }
 
-/// Whether the node is a gossip member whose status allows this kind of operation.
-pub(super) fn applies(node: &Node, kind: OperationKind) -> bool {
-    member_obstacle(kind, &node.name, node.member.as_ref().map(|member| member.status)).is_none()
+fn reason_line(check: &CheckFields) -> Html {
+    marked(Mark::Suspect, &wording::maintenance(&first_line(&check.notes)))
 }
 
 /// `Quorate 0.1.0` or `Consul 1.8.7`. Empty if the member is no agent.

@@ -48,13 +48,14 @@ impl Visitor {
     }
 
     /// Presses a button, after typing texts into the fields with these names. All other fields are sent as drawn, and
-    /// a required box is ticked.
+    /// a box is ticked if it is required or named.
     #[track_caller]
     pub fn submit(&self, page: &Page, typed: &[(&str, &str)], button: &str) -> Page {
         let (form, button) = page.button(button).unwrap_or_else(|| panic!("no button {button:?} on {page:?}"));
         let is_sent = |field: &&Element| {
             let is_ticked = field.attribute("checked").or(field.attribute("required")).is_some();
-            is_ticked || field.attribute("type") != Some("checkbox")
+            let is_typed = typed.iter().any(|(name, _)| field.attribute("name") == Some(name));
+            is_ticked || is_typed || field.attribute("type") != Some("checkbox")
         };
         let fields = [form.all("input"), form.all("textarea"), vec![button]].concat().into_iter().filter(is_sent);
         let mut values: BTreeMap<_, _> = fields.filter_map(|it| Some((it.attribute("name")?, it.value()))).collect();
