@@ -4,11 +4,10 @@
 //! Reading order: [`raft`] has what the agents in reach observe, [`leadership`] decides from it who leads, and
 //! [`server`] has the row of each server. From the rows follow [`quorum`] (the verdict) and [`impact`] (the effect of
 //! losing or removing servers). [`election`] is the log of elections, [`operation`] has the confirmation that a change
-//! needs, [`node_change`] and [`deletion`] what the dialogs of both front ends decide.
-//! [`locks`] tells who holds a lock or lost it, [`registration`] which agents have not registered with the
-//! servers. [`service_impact`] and [`dependents`] have what an action breaks, [`inquiry`] the form of an operator's
-//! questions. [`wording`] has the words, [`markup`] the HTML and SVG. All of them are pure: time and data are
-//! arguments.
+//! needs, [`node_change`] and [`deletion`] what the dialogs decide. [`locks`] tells who holds a lock or lost it,
+//! [`registration`] which agents have not registered with the servers. [`service_impact`] and [`dependents`] have what
+//! an action breaks, [`inquiry`] the form of an operator's questions. [`wording`] has the words, [`markup`] the HTML
+//! and SVG. All of them are pure: time and data are arguments.
 
 pub mod change_request;
 pub mod datacenter;
