@@ -205,6 +205,11 @@ impl Browser {
         self.command("POST", "/actions", &json!({ "actions": actions }));
     }
 
+    /// The handle of the current tab.
+    pub(crate) fn tab(&self) -> String {
+        self.command("GET", "/window", &Value::Null).as_str().expect("a handle").to_owned()
+    }
+
     /// Opens another tab and returns its handle.
     pub(crate) fn new_tab(&self) -> String {
         let tab = self.command("POST", "/window/new", &json!({ "type": "tab" }));

@@ -7,6 +7,8 @@ mod browser;
 mod changes;
 mod cluster;
 mod consul_agent;
+mod edits;
+mod every_form;
 mod federation;
 mod filters;
 mod history;
