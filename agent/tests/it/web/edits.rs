@@ -87,7 +87,7 @@ impl Desk {
 
     #[track_caller]
     fn assert_shown(&self, expected: &str) {
-        let text = self.browser.text();
+        let text = self.browser.text().split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(text.contains(expected), "no {expected:?} in {text}");
     }
 
@@ -121,7 +121,7 @@ fn a_value_that_was_saved_meanwhile_is_neither_deleted_nor_overwritten_unseen() 
     desk.assert_value("#value", "second");
     browser.press_slowly("!", KEY_PAUSE);
     desk.send(CONFLICT);
-    desk.assert_shown("- third\n+ second!");
+    desk.assert_shown("- third + second!");
 
     // Back brings the reviewed text with its old version.
     browser.follow("History");
@@ -132,7 +132,7 @@ fn a_value_that_was_saved_meanwhile_is_neither_deleted_nor_overwritten_unseen() 
     wait_for_note(browser, "outdated");
     // The second click must not confirm the conflict that answers the first.
     browser.double_click("main form button");
-    desk.assert_shown("- fifth\n+ second!");
+    desk.assert_shown("- fifth + second!");
     assert_eq!(desk.get("kv/k?raw"), "fifth");
     desk.send("k was written");
     assert_eq!(desk.get("kv/k?raw"), "second!");
@@ -175,7 +175,7 @@ fn a_revoked_right_does_not_come_back_unseen() {
     assert!(saved.contains("new words") && !saved.contains("global-management"), "{saved}");
 
     edit("#policies", "global-management more");
-    desk.assert_shown("Your text would replace the present one:\n\n+ global-management more");
+    desk.assert_shown("Your text would replace the present one: + global-management more");
 }
 
 #[test]
@@ -202,6 +202,7 @@ fn typed_text_survives_a_deletion_a_stop_a_proxy_a_restart_and_the_end_of_the_to
     desk.assert_value("#value", "abc");
 
     desk.agent.stop(Signal::KILL);
+    desk.browser.wait_for("The agent does not answer since");
     desk.send("unknown whether the change was made");
     let listener = TcpListener::bind(desk.agent.http()).expect("the port of the stopped agent");
     std::thread::scope(|scope| {
@@ -211,6 +212,7 @@ fn typed_text_survives_a_deletion_a_stop_a_proxy_a_restart_and_the_end_of_the_to
     desk.assert_value("#value", "abc");
 
     desk.agent.restart();
+    desk.put("kv/restarted", "");
     desk.send("this form is from before the agent's last start");
     desk.assert_value("#value", "abc");
     let tabs = [desk.browser.tab(), desk.browser.new_tab()];
@@ -221,9 +223,9 @@ fn typed_text_survives_a_deletion_a_stop_a_proxy_a_restart_and_the_end_of_the_to
     assert_eq!(desk.get("kv/app/a?raw"), "abc");
 }
 
-/// Answers with an error page until it has answered a form.
+/// Answers with an error page until it has answered a form. The live stream asks once a second, which limits the wait.
 fn answer_as_a_proxy(listener: &TcpListener) {
-    for mut stream in listener.incoming().flatten() {
+    for mut stream in listener.incoming().flatten().take(60) {
         // Chromium opens spare connections, on which it sends nothing.
         stream.set_read_timeout(Some(Duration::from_secs(2))).expect("a time limit");
         let lines = BufReader::new(&stream).lines().map_while(Result::ok);
@@ -231,6 +233,8 @@ fn answer_as_a_proxy(listener: &TcpListener) {
         let _ =
             stream.write_all(b"HTTP/1.0 502 Bad Gateway\r\nContent-Type: text/html\r\nContent-Length: 4\r\n\r\n<h1>");
         if head.first().is_some_and(|line| line.starts_with("POST")) {
+            // Closing a connection with unread bytes would reset it.
+            let _ = std::io::copy(&mut stream, &mut std::io::sink());
             return;
         }
     }
@@ -380,7 +384,7 @@ fn a_slowly_typed_filter_applies_and_a_failing_check_unfolds() {
 
     desk.put("agent/check/register", r#"{"Name": "disk", "TTL": "1h", "Status": "passing"}"#);
     let report = |status: &str, is_open: bool| {
-        let output = format!("now {status}");
+        let output = format!("now {status}\nfor a reason");
         desk.put("agent/check/update/disk", &json!({ "Status": status, "Output": output }).to_string());
         let fold = format!(
             "return [...document.querySelectorAll('details')].find(it => it.textContent.includes({output:?}))?.open"
@@ -388,6 +392,7 @@ fn a_slowly_typed_filter_applies_and_a_failing_check_unfolds() {
         eventually(&output, || browser.run(&fold), |open| *open == is_open);
     };
     desk.open("nodes/one");
+    report("passing", false);
     report("critical", true);
     browser.click("details[open] summary");
     report("warning", false);

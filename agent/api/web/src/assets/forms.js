@@ -155,15 +155,20 @@ export function startForms(show) {
       send(encode(new FormData(form, event.submitter)));
     }
   });
+  // The second click of a double click may hit the answer to the first, also on the next page, and confirm or leave
+  // what nobody has read.
+  let hasFirstClickSent = true;
   document.addEventListener("click", (event) => {
     const form = formAt(event);
     const target = /** @type {Element} */ (event.target);
-    if (form && target.closest("[data-note] a")) {
+    if (event.detail <= 1) {
+      hasFirstClickSent = Boolean(form && target.closest("button, [data-note] a"));
+    }
+    if (event.detail > 1 && hasFirstClickSent) {
+      event.preventDefault();
+    } else if (form && target.closest("[data-note] a")) {
       event.preventDefault();
       send(draftOf(form));
-    } else if (form && target.closest("button") && event.detail > 1) {
-      // The second click of a double click may hit the answer to the first, and confirm what nobody has read.
-      event.preventDefault();
     }
   });
   document.addEventListener("input", (event) => {

@@ -35,6 +35,11 @@ impl Token {
     pub(super) fn secret(&self) -> &str {
         &self.0
     }
+
+    /// Whether a form came from a page of this process.
+    fn is_in(&self, fields: &Fields) -> bool {
+        fields.get(TOKEN) == Some(self.secret())
+    }
 }
 
 /// The form that a request carries.
@@ -89,7 +94,7 @@ fn purpose(request: &PageRequest, fields: &Fields) -> Purpose {
         Purpose::Explain(Refusal::Misdirected { node: node.to_owned(), own: own.clone() }.into())
     } else if fields.get(RESUME).is_some() {
         Purpose::Resume
-    } else if fields.get(TOKEN) == Some(request.web.token.secret()) {
+    } else if request.web.token.is_in(fields) {
         Purpose::Apply
     } else {
         Purpose::Explain(Refusal::Stale.into())
@@ -157,5 +162,20 @@ impl Submission {
                 }
             }
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_form_without_the_token_of_this_process_is_not_genuine() {
+        let token = Token::random();
+        let is_genuine = |body: &str| token.is_in(&Fields::parse(body.as_bytes()));
+        assert!(is_genuine(&format!("node=a&token={}", token.secret())));
+        for body in [&format!("token={}", Token::random().secret()), "node=a&token=", "node=a"] {
+            assert!(!is_genuine(body), "{body}");
+        }
     }
 }

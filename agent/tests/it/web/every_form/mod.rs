@@ -181,7 +181,6 @@ impl User {
         eventually("the form", has_form, |has_form| *has_form);
         for (field, text) in &case.typed {
             browser.fill(field, "");
-            browser.click(field);
             browser.press_slowly(text, KEY_PAUSE);
         }
         if has(browser, "[name=reviewed]") {
