@@ -7,7 +7,7 @@ use agent_backend::Call;
 use agent_backend::calls::acl::{PolicyList, PolicyRead, RoleList, RoleRead, TokenList, TokenRead};
 use agent_backend::calls::catalog::CatalogNode;
 use agent_backend::calls::health::{NodeChecks, ServiceHealth};
-use agent_backend::calls::kv::{KvGet, KvKeys, KvList};
+use agent_backend::calls::kv::{KvGet, KvKeys};
 use agent_backend::calls::login::{MethodList, RuleList};
 use agent_backend::calls::operator::AutopilotGet;
 use agent_backend::calls::session::{NodeSessions, SessionGet};
@@ -127,7 +127,6 @@ page_reads! {
     HistoryQuery: |it, blocked| blocked.history("kv-history/", &it.keys),
     KvGet: |it, blocked| blocked.key(&it.key),
     KvKeys: |it, blocked| blocked.key(&it.prefix),
-    KvList: |it, blocked| blocked.key(&it.prefix),
     ListQuery: |it, blocked| match &it.of {
         ListOf::Services => blocked.named(&["catalog/services", "internal/ui/services"], ""),
         ListOf::Instances { service } => blocked.service(service),

@@ -3,81 +3,108 @@
 //! The API has no check-and-set for a folder. Its index is compared with the leader's just before the deletion, so only
 //! a write between those two requests goes unnoticed.
 
-use std::sync::Arc;
-
-use agent_backend::calls::kv::{KvGet, KvList};
-use agent_store::query::KvEntry;
+use agent_backend::calls::kv::{KvGet, KvKeys};
+use bytes::Bytes;
 use maud::{Html, html};
+use shared_acl::Resource;
 use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::deletion::KeyLoss;
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
 
-use super::{history, key};
+use super::{history, key, lock, restore};
 use crate::change;
-use crate::elements::{marked, shown, split_key};
+use crate::elements::{self, marked, shown, split_key};
 use crate::failure::Failure;
 use crate::form::Form;
 use crate::links::ROWS;
 use crate::notices::Notice;
 use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
 
-pub(super) async fn of_key(request: PageRequest, key: String) -> PageResult {
-    let entry = request.reader.read(KvGet { key: key.clone() }).await?;
-    let index = entry.as_ref().map_or(0, |entry| entry.modify_index);
-    dialog(request, ChangeRequest::DeleteKey { key: key.clone(), index }, key, Vec::from_iter(entry), index).await
-}
-
-pub(super) async fn of_folder(request: PageRequest, prefix: String) -> PageResult {
-    let mut reply = request.read_with_index(KvList { prefix: prefix.clone() }).await?;
-    reply.answer.retain(|entry| !request.web.blocked.key(&entry.key));
-    dialog(request, ChangeRequest::DeleteFolder { prefix: prefix.clone() }, prefix, reply.answer, reply.index).await
-}
-
-/// `entries` are the keys that `change` deletes, as far as the user may read them, and `index` is their last change.
-async fn dialog(
-    request: PageRequest,
-    change: ChangeRequest,
+/// A key or a folder, as far as the user may read it.
+struct Deletion {
     name: String,
-    entries: Vec<Arc<KvEntry>>,
+    /// The index of the last change.
     index: u64,
-) -> PageResult {
-    if entries.is_empty() {
-        return Err(Failure::NotFound(request.say(|| t!("The key {key} does not exist.", key = shown(&name)))));
+    keys: Vec<String>,
+    locked: Result<Vec<String>, Failure>,
+    /// `None` for a folder, whose values may be too large to read.
+    value: Option<Bytes>,
+}
+
+pub(super) async fn of_key(request: PageRequest, name: String) -> PageResult {
+    let entry = request.reader.read(KvGet { key: name.clone() }).await?.ok_or_else(|| missing(&request, &name))?;
+    let keys = vec![name.clone()];
+    let locked = Ok(Vec::from_iter(entry.session.map(|_| name.clone())));
+    dialog(request, Deletion { name, index: entry.modify_index, keys, locked, value: Some(entry.value.clone()) }).await
+}
+
+pub(super) async fn of_folder(request: PageRequest, name: String) -> PageResult {
+    let locks = lock::all(&request.reader, String::new()).await;
+    let locked = locks.map(|all| all.into_iter().map(|lock| lock.key).filter(|key| key.starts_with(&name)).collect());
+    let reply = request.read_with_index(KvKeys { prefix: name.clone(), separator: String::new() }).await?;
+    let mut keys = reply.answer;
+    keys.retain(|key| !request.web.blocked.key(key));
+    if keys.is_empty() {
+        return Err(missing(&request, &name));
     }
-    let form = Form::new(&request).based_on(index).confirmed_by(loss(&entries).confirmation(&name));
+    dialog(request, Deletion { name, index: reply.index, keys, locked, value: None }).await
+}
+
+fn missing(request: &PageRequest, name: &str) -> Failure {
+    Failure::NotFound(request.say(|| t!("The key {key} does not exist.", key = shown(name))))
+}
+
+async fn dialog(request: PageRequest, deletion: Deletion) -> PageResult {
+    let name = &deletion.name;
+    let form = Form::new(&request).based_on(deletion.index).confirmed_by(deletion.loss().confirmation(name));
     if form.submitted()?.is_some() {
-        key::send(&request, &name, &change).await?;
-        let (parent, _) = split_key(&name);
-        let text = request.say(|| t!("{key} was deleted", key = shown(&name)));
+        key::send(&request, name, &deletion.change()).await?;
+        let (parent, _) = split_key(name);
+        let text = request.say(|| t!("{key} was deleted", key = shown(name)));
         return Ok(request.done(&request.links.key(parent, None), Notice { mark: Mark::Good, text }));
     }
-    let is_folder = matches!(change, ChangeRequest::DeleteFolder { .. });
-    let status = history::status(&request, &name).await;
+    let status = history::status(&request, name).await;
     let draw = move |scene: &Scene<'_>| {
+        let name = &deletion.name;
+        let is_folder = deletion.value.is_none();
         let effects = html! {
-            @if let Some((mark, warning)) = loss(&entries).warning() { p { (marked(mark, &warning)) } }
-            @if is_folder { (names(&entries)) }
-            @else if form.is_outdated() { h2 { (t!("Current value")) } (key::value(&entries[0].value)) }
+            (deletion.draw(scene, form.is_outdated()))
             p { (history::note_on_deletion(status.as_ref(), is_folder)) }
         };
-        let buttons = change::buttons(t!("Delete"), &scene.links.key(&name, (!is_folder).then_some("edit")));
+        let buttons = change::buttons(t!("Delete"), &scene.links.key(name, (!is_folder).then_some("edit")));
         let title = if is_folder { t!("Delete folder") } else { t!("Delete") };
-        let content = html! { h1 { (title) " " (shown(&name)) } (form.draw(&effects, &buttons)) };
+        let content = html! { h1 { (title) " " (shown(name)) } (form.draw(&effects, &buttons)) };
         Drawn { title: title.to_owned(), content }
     };
     View::new(draw).reply()
 }
 
-fn loss(entries: &[Arc<KvEntry>]) -> KeyLoss<'_> {
-    let locked = entries.iter().filter(|entry| entry.session.is_some()).map(|entry| entry.key.as_str());
-    KeyLoss { count: entries.len(), locked: locked.collect() }
-}
+impl Deletion {
+    fn change(&self) -> ChangeRequest {
+        match self.value {
+            Some(_) => ChangeRequest::DeleteKey { key: self.name.clone(), index: self.index },
+            None => ChangeRequest::DeleteFolder { prefix: self.name.clone() },
+        }
+    }
 
-/// Lists the keys that were changed last, so that a conflict shows its cause in a folder of any size.
-fn names(entries: &[Arc<KvEntry>]) -> Html {
-    let mut newest: Vec<&KvEntry> = entries.iter().map(Arc::as_ref).collect();
-    newest.sort_by_key(|entry| std::cmp::Reverse(entry.modify_index));
-    let names: Vec<_> = newest.iter().take(ROWS as usize).map(|entry| shown(&entry.key)).collect();
-    super::restore::key_list(Mark::Failed, t!("keys to delete"), &names, entries.len())
+    fn loss(&self) -> KeyLoss<'_> {
+        KeyLoss { count: self.keys.len(), locked: self.locked.iter().flatten().map(String::as_str).collect() }
+    }
+
+    fn draw(&self, scene: &Scene<'_>, has_changed: bool) -> Html {
+        let names: Vec<_> = self.keys.iter().take(ROWS as usize).map(|key| shown(key)).collect();
+        html! {
+            @if let Some((mark, warning)) = self.loss().warning() { p { (marked(mark, &warning)) } }
+            @if let Err(failure) = &self.locked {
+                p { (marked(Mark::Unknown, &t!("The held locks are unknown: {cause}", cause = failure.words().1))) }
+            }
+            @if let Some(value) = &self.value {
+                @if has_changed { h2 { (t!("Current value")) } (key::value(value)) }
+            } @else {
+                (restore::key_list(Mark::Failed, t!("keys to delete"), &names, self.keys.len()))
+                (elements::partial(scene, &[Resource::Key, Resource::Session]))
+            }
+        }
+    }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use agent_backend::calls::session::SessionGet;
+use agent_store::list::{ListOf, ListQuery, ListedLock};
 use agent_store::query::{KvEntry, Session};
 use agent_stream::Filter;
 use maud::{Html, html};
@@ -15,7 +16,26 @@ use uuid::Uuid;
 
 use crate::elements::{Age, marked, shown};
 use crate::failure::Failure;
+use crate::reader::Reader;
 use crate::request::{PageRequest, Scene};
+
+/// The most reads of locks for one dialog. Each read returns up to 500 locks, the limit of the store.
+const READS_MAX: usize = 200;
+
+/// Reads from the leader all locks that match a filter, and that the reader may see.
+pub(super) async fn all(reader: &Reader, filter: String) -> Result<Vec<ListedLock>, Failure> {
+    let mut query = ListQuery { of: ListOf::Locks, filter, order: String::new(), skip: 0, rows_max: u32::MAX };
+    let mut locks = Vec::new();
+    for _ in 0..READS_MAX {
+        let page = reader.read_current(query.clone()).await?;
+        query.skip += page.rows.locks().len() as u32;
+        locks.extend(page.rows.locks().iter().filter(|lock| !reader.web.blocked.key(&lock.key)).cloned());
+        if query.skip >= page.matched {
+            return Ok(locks);
+        }
+    }
+    Err(Failure::TimedOut)
+}
 
 /// The last change of each lock that the reader may see, as far as the buffered events reach back.
 pub(super) fn log(request: &PageRequest) -> LockLog {

@@ -5,18 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use agent_backend::calls::catalog::CatalogNode;
 use agent_backend::calls::health::ServiceHealth;
 use agent_backend::calls::session::NodeSessions;
-use agent_store::list::{ListOf, ListQuery};
+use agent_store::list::ListedLock;
 use shared_acl::Resource;
 use shared_api::health::ServiceEntry;
 use shared_api::session::Session;
 use shared_cluster::service_impact::{Disruption, LostLock, ServiceImpact, ServiceLoss, Visibility};
 
+use super::lock;
 use crate::failure::Failure;
 use crate::reader::Reader;
 use crate::request::PageRequest;
-
-/// The most reads of locks for one dialog. Each read returns up to 500 locks, the limit of the store.
-const LOCK_READS_MAX: usize = 200;
 
 pub(super) async fn of_node(request: &PageRequest, disruption: Disruption) -> ServiceImpact {
     read_node(&request.reader, disruption).await.unwrap_or_else(|failure| unknown(request, &failure))
@@ -66,21 +64,8 @@ async fn locks(reader: &Reader, sessions: &[Session]) -> Result<Vec<LostLock>, F
         _ => String::new(),
     };
     let by_id: BTreeMap<&String, &Session> = sessions.iter().map(|session| (&session.id, session)).collect();
-    let mut query = ListQuery { of: ListOf::Locks, filter, order: String::new(), skip: 0, rows_max: u32::MAX };
-    let mut locks = Vec::new();
-    for _ in 0..LOCK_READS_MAX {
-        let page = reader.read_current(query.clone()).await?;
-        for lock in page.rows.locks() {
-            query.skip += 1;
-            let holder = by_id.get(&lock.session.fields.id.to_string());
-            let holder = holder.filter(|_| !reader.web.blocked.key(&lock.key));
-            locks.extend(holder.map(|session| LostLock::new(lock.key.clone(), session)));
-        }
-        if query.skip >= page.matched {
-            return Ok(locks);
-        }
-    }
-    Err(Failure::TimedOut)
+    let lost = |lock: ListedLock| Some(LostLock::new(lock.key, by_id.get(&lock.session.fields.id.to_string())?));
+    Ok(lock::all(reader, filter).await?.into_iter().filter_map(lost).collect())
 }
 
 fn visibility(reader: &Reader, listed: &[Resource]) -> Visibility {

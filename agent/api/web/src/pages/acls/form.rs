@@ -221,8 +221,16 @@ pub(super) async fn send_if_unchanged(
         Err(Refusal::Api { status: StatusCode::CONFLICT, .. }) => Err(Refusal::Conflict),
         // Consul's servers cannot compare, so a change between these two requests goes unnoticed.
         Err(Refusal::Api { status: StatusCode::NOT_IMPLEMENTED, .. }) => {
-            let is_unchanged = field(&read_current(request, kind, item.id).await?, "ModifyIndex") == item.index;
-            if is_unchanged { change::call(request, method, &target, body).await } else { Err(Refusal::Conflict) }
+            match read_current(request, kind, item.id).await {
+                Ok(current) if field(&current, "ModifyIndex") == item.index => {
+                    change::call(request, method, &target, body).await
+                }
+                // Consul: a token that does not exist gets status 403.
+                Ok(_) | Err(Refusal::Api { status: StatusCode::FORBIDDEN | StatusCode::NOT_FOUND, .. }) => {
+                    Err(Refusal::Conflict)
+                }
+                Err(refusal) => Err(refusal),
+            }
         }
         result => result,
     };
