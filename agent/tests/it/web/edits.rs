@@ -12,8 +12,9 @@ use tempfile::TempDir;
 use super::access_control::{MASTER, sign_in, start};
 use super::browser::Browser;
 use super::cluster::{GuideCluster, page};
-use super::live::ask;
+use super::live::{ask, write};
 use super::proxy::hidden_fields;
+use crate::support::real_consul::{RealConsul, program};
 use crate::support::web::Visitor;
 use crate::support::{Agent, Answer, eventually, scratch, simulate};
 
@@ -176,6 +177,30 @@ fn a_revoked_right_does_not_come_back_unseen() {
 
     edit("#policies", "global-management more");
     desk.assert_shown("Your text would replace the present one: + global-management more");
+}
+
+#[test]
+#[ignore = "needs a real Consul"]
+fn a_policy_is_edited_and_deleted_at_servers_without_check_and_set() {
+    let dir = scratch();
+    let acl = format!(r#"-hcl=primary_datacenter = "dc1" acl {{ enabled = true tokens {{ master = "{MASTER}" }} }}"#);
+    let server = RealConsul::start_with(&program(), &[&acl]);
+    let data = format!("-data-dir={}", dir.path().join("data").display());
+    let client = Agent::start(dir.path(), &["-ui", "-node=ours", &acl, &data, &format!("-retry-join={}", server.ip)]);
+    let created = write(&client, MASTER, "acl/policy", &json!({ "Name": "app", "Rules": "acl = \"write\"" })).json();
+    let id = created["ID"].as_str().expect("an ID");
+    let stored = || ask(&client, MASTER, &format!("GET /v1/acl/policy/{id}"), "").body;
+    let user = Visitor::at(&client.http()).with_token(MASTER);
+    let open = |action: &str| user.open(&format!("/ui/dc1/acls/policies/{id}/{action}"));
+
+    let form = open("edit");
+    write(&client, MASTER, &format!("acl/policy/{id}"), &json!({ "Name": "app", "Rules": "" }));
+    let conflict = user.submit(&form, &[("description", "mine")], "Save");
+    assert!(conflict.text().contains(CONFLICT), "{conflict:?}");
+    let saved = user.submit(&conflict, &[], "Save");
+    assert!(stored().contains("mine") && !stored().contains("write"), "{saved:?}");
+    let deleted = user.submit(&open("delete"), &[], "Delete");
+    assert!(deleted.text().contains("app was deleted") && !stored().contains("mine"), "{deleted:?}");
 }
 
 #[test]
