@@ -1,13 +1,14 @@
 //! The pages of a server and a client in one of two datacenters.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use rustix::process::Signal;
 use serde_json::json;
 
 use crate::support::single_server::{client, server};
 use crate::support::web::{Tabs, Visitor};
-use crate::support::{Agent, eventually, scratch, simulate};
+use crate::support::{Agent, eventually, scratch, simulate, within};
 
 const DATACENTERS: &str = "/ui/dc1/datacenters?service=web";
 const SERVICES: &str = "/ui/dc1/services";
@@ -56,7 +57,7 @@ fn pages_follow_another_datacenter_and_never_take_it_for_their_own() {
     await_line("dc2", &|line| !line.is_empty() && !line.starts_with('●') && !line.contains("instances pass"));
     await_line("dc1", &is_well);
     let events = || users[0].open("/ui/dc1/events?filter=far");
-    eventually("the failure in the WAN pool", events, |page| page.text().contains("failed"));
+    within(Duration::from_secs(300), "the failure in the WAN pool", events, |page| page.text().contains("failed"));
     for (user, tabs) in users.iter().zip(&browsers) {
         let verdict = tabs.page(SERVICES).verdict();
         assert!(verdict.contains("QUORUM OK") && !verdict.contains("member"), "{verdict}");

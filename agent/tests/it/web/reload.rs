@@ -48,7 +48,8 @@ fn open_pages_have_the_document_of_a_reload() {
         manage(&line, &body);
     }
     manage("PUT /v1/kv-history/app/", "{}");
-    let session = manage("PUT /v1/session/create", r#"{"Name": "cron", "Node": "box", "Checks": []}"#).json();
+    let session =
+        manage("PUT /v1/session/create", r#"{"Name": "cron", "Node": "box", "Checks": [], "NodeChecks": []}"#).json();
     let session = session["ID"].as_str().expect("an ID");
     browser.open(&page(&agent, "dc1/sign-in"));
     sign_in(&browser, MASTER);
@@ -91,7 +92,7 @@ fn history(seed: u64) -> Vec<(String, String)> {
         request("PUT /v1/kv/app/0/new", "1"),
         request("DELETE /v1/kv/app/a", ""),
         request(&format!("PUT /v1/kv/app/a?acquire={SESSION}"), "held"),
-        request("PUT /v1/session/create", r#"{"Name": "backup", "Node": "box", "Checks": []}"#),
+        request("PUT /v1/session/create", r#"{"Name": "backup", "Node": "box", "Checks": [], "NodeChecks": []}"#),
         request("PUT /v1/acl/policy", &json!({ "Name": format!("drawn-{seed}") }).to_string()),
     ];
     requests.shuffle(&mut SmallRng::seed_from_u64(seed));

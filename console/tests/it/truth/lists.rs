@@ -184,7 +184,7 @@ pub(super) static LISTS: [List; 18] = [
         rows: |truth| named(truth, Object::Token, "description"),
         title: Some("Tokens"),
         page: Some("acls/tokens"),
-        headers: &[("DESCRIPTION", "description")],
+        headers: &[("TOKEN", "description")],
         needs_acl_read: true,
         ..LIST
     },
