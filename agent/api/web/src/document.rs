@@ -195,6 +195,7 @@ fn problems(head: &Head<'_>) -> Html {
     ];
     html! {
         div .problems {
+            @if head.problems.is_none() { (marked(Mark::Unknown, t!("checks not read"))) }
             @for ((mark, n), one, more, link) in rows.into_iter().filter(|((_, n), ..)| *n > 0) {
                 a href=(link) { (marked(mark, &shared_i18n::fill(if n == 1 { one } else { more }, &[("n", &format::count(n as u64))]))) }
             }

@@ -91,8 +91,7 @@ impl Failure {
                 (t!("Not allowed"), t!("This agent blocks this with http_config.block_endpoints.").to_owned())
             }
             Self::TokenUnresolved => {
-                let cause = t!("No server answers, so the permissions are not known yet.");
-                (t!("No answer"), format!("{cause} {}", t!("This page comes back by itself.")))
+                (t!("No answer"), t!("No server answers, so the permissions are not known yet.").to_owned())
             }
             Self::TokenEnded => {
                 (t!("Not allowed"), t!("Nobody knows your token: it was deleted or has expired.").to_owned())
@@ -108,14 +107,10 @@ impl Failure {
                 (t!("No data yet"), text.to_owned())
             }
             Self::TimedOut => {
-                let text = t!("The servers did not answer in time: they are busy or out of reach. Reload the page.");
+                let text = t!("The servers did not answer in time: they are busy or out of reach.");
                 (t!("No answer"), text.to_owned())
             }
-            Self::Backend(error) => {
-                let text =
-                    t!("The servers did not answer: {error}. The page tries again when something changes.", error);
-                (t!("No answer"), text)
-            }
+            Self::Backend(error) => (t!("No answer"), t!("The servers did not answer: {error}.", error)),
         }
     }
 }

@@ -233,6 +233,7 @@ fn failed(failure: Failure) -> View {
         let content = maud::html! {
             h1 { (heading) }
             p { (super::elements::text(&text)) }
+            @if status == StatusCode::SERVICE_UNAVAILABLE { p .faint { (t!("This page comes back by itself.")) } }
             // With ACLs, a missing object may only be hidden, because lists omit what the token may not read.
             @if scene.reader.is_limited() && status == StatusCode::NOT_FOUND {
                 p .faint { (scene.reader.why_hidden(t!("Or your token may not read it."))) }

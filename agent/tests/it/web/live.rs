@@ -81,6 +81,7 @@ fn a_stream_follows_from_the_join_of_its_client_to_the_end_of_its_token() {
         let answer = ask(&client, "root", &format!("GET /ui/dc1/{path}"), "");
         assert!(answer.body.contains("the permissions are not known yet"), "{path}: {answer:?}");
         assert!(["Not allowed", "may not", "deleted"].iter().all(|it| !answer.body.contains(it)), "{path}: {answer:?}");
+        assert!(answer.body.contains("checks not read"), "{path}: {answer:?}");
         assert_eq!(answer.status, if path == "sign-in" { 200 } else { 503 }, "{path}");
     }
     let mut versions = Versions::open(&client, "root");

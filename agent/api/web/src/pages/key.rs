@@ -55,7 +55,7 @@ pub(super) async fn edit(request: PageRequest, key: String) -> PageResult {
     }
     let Some(entry) = editor.entry.clone() else { return missing(&request, key, editor).await };
     let lock = lock::load(&request, &entry).await?;
-    View::new(move |scene| Drawn { content: draw(scene, &entry, &lock, &editor), title: shown(&key).into() }).reply()
+    View::new(move |scene| Drawn { content: draw(scene, &entry, &lock, &editor), title: key }).reply()
 }
 
 /// Sends a change of a key or a folder. Then waits until this server has the state that the next page must show: that

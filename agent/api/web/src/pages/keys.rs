@@ -35,7 +35,7 @@ pub(super) async fn page(request: PageRequest, prefix: String) -> PageResult {
         is_shallow = false;
     }
     View::new(move |scene| Drawn {
-        title: if prefix.is_empty() { t!("Keys").to_owned() } else { shown(&prefix).into() },
+        title: if prefix.is_empty() { t!("Keys").to_owned() } else { prefix.clone() },
         content: draw(scene, &prefix, &address, &page, is_shallow),
     })
     .reply()
