@@ -99,6 +99,10 @@ impl<'a> Remembered<'a> {
         if let Some(OutageDuration::Millis(ms)) = election.outage {
             timeline.record_outage(*until, ms);
         }
+        // Before the first election that is remembered, a live server's phase is unknown.
+        if timeline.wins().is_empty() {
+            timeline.record_leaderless(*until);
+        }
         timeline.record(candidate, *at, Phase::Candidate);
         timeline.record_leader(candidate, *term, *until, true);
         for voter in election.votes.keys().filter(|voter| *voter != candidate) {
@@ -141,7 +145,11 @@ impl<'a> Remembered<'a> {
                 timeline.record(node, *at, Phase::Down);
             }
             MemberStatus::Alive => {
-                let phase = if leader.is_some() { Phase::Follower } else { Phase::NoLeader };
+                let phase = match leader {
+                    Some(_) => Phase::Follower,
+                    None if timeline.wins().is_empty() => Phase::Unknown,
+                    None => Phase::NoLeader,
+                };
                 if matches!(timeline.at(node, *at), None | Some(Phase::Down | Phase::Unknown)) {
                     timeline.record(node, *at, phase);
                 }
@@ -309,6 +317,15 @@ mod tests {
         let present = [("a", LEADER), ("c", FOLLOWER)];
         check(None, &[(30, "b", Left)], &present, ["LLLLLLLLLL", "fffxxxxxxx", "ffffffffff"]);
         check(None, &[], &present, ["LLLLLLLLLL", "??????????", "ffffffffff"]);
+    }
+
+    #[test]
+    fn a_live_server_has_no_phase_while_no_election_is_remembered() {
+        let gossip = [GossipReport { at: t(10), node: "a".to_owned(), status: Alive }];
+        let elections = &ElectionLog::default();
+        let remembered =
+            Remembered { elections, gossip: &gossip, raft: &ObservedRaft::default(), servers: &[], now: t(99) };
+        assert_eq!(remembered.timeline().at("a", t(50)), Some(Phase::Unknown));
     }
 
     #[test]

@@ -73,7 +73,9 @@ pub fn svg(timeline: &Timeline, start: WallTime, end: WallTime) -> Html {
                 @for (at, interval) in intervals.iter().enumerate().filter(|(_, it)| it.phase != Phase::Unknown) {
                     @let until = intervals.get(at + 1).map_or(end, |next| next.at);
                     @let (class, thickness, word) = style(interval.phase);
-                    @if until >= start { (bar(class, (x(interval.at), x(until)), middle(row), thickness, &format!("{word}, {}", interval.at))) }
+                    // A phase that begins at the end is one whose start was not observed.
+                    @let title = if interval.at < end { format!("{word}, {}", interval.at) } else { word.to_owned() };
+                    @if until >= start { (bar(class, (x(interval.at), x(until)), middle(row), thickness, &title)) }
                 }
             }
             (label("faint", 0.0, middle(outages), "start", t!("no writes")))
