@@ -8,6 +8,7 @@ use agent_rpc::{Handler, Limits, Pool, Refusal, RefusalCode, Service};
 use agent_runtime::clock;
 use agent_runtime::limits::BLOCKING_QUERIES;
 use agent_runtime::tasks::Tasks;
+use agent_store::FORMAT;
 use futures_util::FutureExt;
 use shared_events::MemberStatus;
 use tokio::net::TcpListener;
@@ -26,13 +27,13 @@ use crate::testing::{Server, set};
 
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Starts a client whose only server answers with `handler`.
-async fn client_of(handler: Handler, tasks: &Tasks) -> Backend {
+/// Starts a client whose only server announces this format of the state, and answers with `handler`.
+pub(super) async fn client_of(format: u32, handler: Handler, tasks: &Tasks) -> Backend {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let mut server = member("one", "consul", MemberStatus::Alive);
     server.address = "127.0.0.1".to_owned();
     server.tags.insert("port".to_owned(), listener.local_addr().expect("an address").port().to_string());
-    server.tags.insert("state".to_owned(), agent_store::FORMAT.to_string());
+    server.tags.insert("state".to_owned(), format.to_string());
     let limits = Limits { handshake: PATIENCE, connections_per_address_max: 100 };
     agent_rpc::serve(listener, vec![(Service::Backend, handler)], None, limits, Default::default(), tasks);
     let (_, members) = watch::channel(Arc::new(vec![server]));
@@ -80,7 +81,7 @@ async fn blocking_queries_beyond_the_connections_of_a_client_wait_without_asking
         counted.fetch_add(1, Ordering::Relaxed);
         serve(call)
     });
-    let client = client_of(counting, &server.tasks).await;
+    let client = client_of(FORMAT, counting, &server.tasks).await;
     let reads = start_reads(&client, BLOCKING_QUERIES.max() + 1_000, index);
     until(|| server.watches.counts().waiting == BLOCKING_QUERIES.max()).await;
     let before = calls.load(Ordering::Relaxed);
@@ -113,7 +114,7 @@ async fn the_retries_of_a_client_that_no_server_answers_do_not_grow_with_its_req
         std::future::ready(Err(Refusal::new(RefusalCode::Stopping, "closed"))).boxed()
     });
     let start = clock::now();
-    let reads = start_reads(&client_of(refusing, &server.tasks).await, READS, 0);
+    let reads = start_reads(&client_of(FORMAT, refusing, &server.tasks).await, READS, 0);
     until(|| refusals.load(Ordering::Relaxed) > READS + 20).await;
     let turns_max = 1 + clock::now().since(start).div_duration_f64(RETRY_PAUSE) as usize;
     assert!(refusals.load(Ordering::Relaxed) <= READS + turns_max, "{refusals:?} in {turns_max} turns");

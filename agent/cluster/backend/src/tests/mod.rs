@@ -1,6 +1,7 @@
 //! The backend on a Raft cluster of one server.
 
 mod calls;
+mod check_and_set;
 mod consul;
 mod many_requests;
 mod tokens;
