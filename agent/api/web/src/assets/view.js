@@ -262,6 +262,8 @@ document.addEventListener("keydown", (event) => {
   }
   if (target.matches("input, textarea, select")) {
     if (event.key === "Escape") {
+      // Browsers would also clear the filter.
+      event.preventDefault();
       target.blur();
     }
     return;
