@@ -67,8 +67,9 @@ def refuse_check_and_set(cluster: ReleaseCluster, new: str) -> Iterator[str | No
     """The earlier server cannot compare the index of a policy, so each later agent must refuse the write."""
     policy = cluster.put("acl/policy", reader_policy("a"))
     path = f"acl/policy/{policy['ID']}"
+    token = cluster.management_token()
     for host in (host for host in HOSTS if cluster.programs[host] == new):
-        status, body = cluster.request(f"{path}?cas={policy['ModifyIndex']}", host, reader_policy("b"), None)
+        status, body = cluster.request(f"{path}?cas={policy['ModifyIndex']}", host, reader_policy("b"), token)
         yield None if status == NOT_IMPLEMENTED else f"?cas at {host} has got {status} {body!r}"
     yield None if cluster.get(path)["Rules"] == policy["Rules"] else "a refused ?cas has changed the policy"
     cluster.call("DELETE", path)
