@@ -16,7 +16,7 @@ use shared_cluster::server::{self, LanMember, ServerRow};
 use shared_cluster::timeline_inference::GossipReport;
 use shared_events::{
     AgentEvent, Body, CertificateExpiry, ElectionEvent, Event, Level, MemberEvent, MemberState, MemberStatus, Pool,
-    Protection, RaftEvent, RaftState, ReplicationEvent,
+    Protection, RaftEvent, RaftState, ReplicationEvent, Role,
 };
 use shared_time::WallTime;
 
@@ -92,6 +92,7 @@ impl Cluster {
     }
 
     /// The reports of gossip about present and former servers, oldest first: the buffered ones, and the last of each.
+    /// A server that says it has a leader counts as reported alive, since gossip misses a quick restart.
     pub(super) fn gossip_about_servers(&self, reader: &Reader) -> Vec<GossipReport> {
         let bus = &reader.web.agent.events;
         let voters = self.elections.newest().flat_map(|election| election.votes.keys());
@@ -102,12 +103,17 @@ impl Cluster {
             let node = Some(name.clone());
             events.extend(bus.newest(&Filter { kinds: ["member"].into(), level: Level::Error, node, own_only: false }));
         }
+        events.extend(bus.state(|key| matches!(key, Key::Raft | Key::PeerRaft(_))));
+        events.extend(bus.newest(&Filter { kinds: ["raft"].into(), level: Level::Error, node: None, own_only: false }));
         events.sort_by_key(|event| event.time);
         let report = |event: Event| match event.body {
             // A refused member only claims the name of a server.
             Body::Member(MemberEvent::Rejected(_) | MemberEvent::Conflict(_)) => None,
             Body::Member(it) if it.state().pool == Pool::Lan => {
                 Some(GossipReport { at: event.time, node: event.node, status: it.state().status })
+            }
+            Body::Raft(RaftEvent::State(state)) if state.role == Role::Follower && state.leader_id.is_some() => {
+                Some(GossipReport { at: event.time, node: event.origin.node, status: MemberStatus::Alive })
             }
             _ => None,
         };

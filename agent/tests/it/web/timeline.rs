@@ -57,6 +57,7 @@ fn a_killed_leader_is_down_from_the_start_of_the_outage_and_so_is_a_server_that_
     cluster.servers[old].start_again();
     expect(&cluster, &["leader", "failed", "good"]);
     cluster.servers[witness].wait_for_voters(3);
+    sleep(Duration::from_secs(10));
     assert_eq!(cluster.servers[old].put("/v1/agent/leave", "").status, 200);
     expect(&cluster, &["good", "failed"]);
 }

@@ -152,8 +152,9 @@ const stream = connect();
 const subscribe = () => stream.postMessage({ stream: texts["stream"] });
 const unsubscribe = () => stream.postMessage({ closed: true });
 
-/** The pause after a refresh, in multiples of its duration, so that a large page does not keep the agent busy. */
-const PAUSE_FACTOR = 2;
+/** The pause after a refresh, in multiples of its duration, so that a costly page does not keep the servers busy. */
+const PAUSE_FACTOR = 9;
+const PAUSE_MAX_MS = 10_000;
 let isBehind = false;
 let isCatchingUp = false;
 
@@ -167,7 +168,8 @@ async function catchUp() {
     isBehind = false;
     const start = performance.now();
     await refresh();
-    await new Promise((resolve) => setTimeout(resolve, PAUSE_FACTOR * (performance.now() - start)));
+    const pause = Math.min(PAUSE_FACTOR * (performance.now() - start), PAUSE_MAX_MS);
+    await new Promise((resolve) => setTimeout(resolve, pause));
   }
   isCatchingUp = false;
 }

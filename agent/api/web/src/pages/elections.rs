@@ -26,7 +26,7 @@ fn draw(scene: &Scene<'_>) -> Html {
         h1 { (t!("Elections")) }
         (timeline(scene))
         (table(scene, usize::MAX))
-        p .faint { (t!("yes, no: the vote of a server; -: no answer; ?: not seen from here")) }
+        p .faint .rank-3 { (t!("yes, no: the vote of a server; -: no answer; ?: not seen from here")) }
     }
 }
 

@@ -77,8 +77,8 @@ fn draw(scene: &Scene<'_>, form: &Form, own: Option<&AclTokenRow>) -> Html {
                     @if !policies.is_empty() { dt { (t!("Policies")) } dd { (text(&names(policies))) } }
                     @if !roles.is_empty() { dt { (t!("Roles")) } dd { (text(&names(roles))) } }
                 }
-            } @else if !reader.is_known() {
-                p { (marked(Mark::Warning, t!("Nobody knows your token: it was deleted or has expired."))) }
+            } @else if let Err(failure) = reader.require_token() {
+                p { (marked(Mark::Warning, &failure.words().1)) }
             }
             @if !reader.has_cookie { p .faint { (t!("A proxy adds this token to your requests.")) } }
         }
