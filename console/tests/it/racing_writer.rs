@@ -180,10 +180,11 @@ fn apply_neither_overwrites_nor_deletes_a_version_that_it_has_not_planned_with()
             assert!(code != Some(0) && output.contains("somebody else has changed"), "{kind}: {output}");
             assert_has(&agent, &path, text);
         };
-        let file = format!("{folder}/{file}");
-        write(&root, &file, mine);
+        write(&root, &format!("{folder}/{file}"), mine);
         apply_after("second");
-        std::fs::remove_file(root.join(&file)).expect("removed");
+        for entry in std::fs::read_dir(root.join(folder)).expect("the folder") {
+            std::fs::remove_file(entry.expect("a file").path()).expect("removed");
+        }
         apply_after("third");
     }
 }
