@@ -42,7 +42,7 @@ pub(super) async fn page(request: PageRequest) -> PageResult {
     let query = HistoryQuery { keys, view, offset: offset as usize, limit };
     let history = request.reader.read(query.clone()).await?;
     View::new(move |scene| Drawn {
-        title: format!("{} {}", t!("History"), shown(query.keys.name())),
+        title: format!("{} {}", t!("History"), shown(query.keys.name())).trim_end().to_owned(),
         content: draw(scene, &query, &history),
     })
     .reply()
