@@ -92,15 +92,14 @@ impl PageRequest {
         ListAddress::new(&self.query, others)
     }
 
-    /// Reads the state with its index: from the leader if a change is about to be made, and otherwise from any server.
+    /// Reads from the leader, with the index of the answer. Servers may give the same keys different indexes.
     pub(super) async fn read_with_index<C: PageRead>(
         &self,
         call: C,
     ) -> Result<agent_backend::Reply<C::Reply>, Failure> {
         self.web.blocked.admit(&call)?;
-        let is_changing = self.submission.as_ref().is_some_and(|submission| submission.may_apply());
-        let options = if is_changing { ReadOptions::default() } else { ReadOptions::STALE };
-        Ok(timeout(READ_TIMEOUT, self.reader.backend.call(call, options)).await.map_err(|_| Failure::TimedOut)??)
+        let reply = timeout(READ_TIMEOUT, self.reader.backend.call(call, ReadOptions::default())).await;
+        Ok(reply.map_err(|_| Failure::TimedOut)??)
     }
 
     /// Makes a text in the reader's language.

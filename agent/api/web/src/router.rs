@@ -152,6 +152,8 @@ async fn answer(
     let page = segments.first().map_or("", String::as_str);
     let entry = PAGES.iter().find(|entry| entry.path == page);
     let notice = query.iter().find(|(name, _)| name == "notice").and_then(|(_, number)| web.notices.find(number));
+    // The result of an earlier change must not stand above the answer to this one.
+    let notice = notice.filter(|_| fields.is_none());
     let tail = segments.into_iter().skip(1).collect();
     let is_own = datacenter.is_empty() || datacenter == web.agent.datacenter;
     let handler = |request: PageRequest| match entry {

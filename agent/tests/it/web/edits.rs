@@ -16,7 +16,7 @@ use super::live::{ask, write};
 use super::proxy::hidden_fields;
 use crate::support::real_consul::{RealConsul, program};
 use crate::support::web::Visitor;
-use crate::support::{Agent, Answer, eventually, scratch, simulate};
+use crate::support::{Agent, Answer, eventually, scratch, simulate, throughout};
 
 const KEY_PAUSE: Duration = Duration::from_millis(200);
 const BACKSPACE: &str = "\u{e003}";
@@ -137,6 +137,21 @@ fn a_value_that_was_saved_meanwhile_is_neither_deleted_nor_overwritten_unseen() 
     assert_eq!(desk.get("kv/k?raw"), "fifth");
     desk.send("k was written");
     assert_eq!(desk.get("kv/k?raw"), "second!");
+
+    // The result of that write does not stand above the answer to the next.
+    browser.fill("#value", "draft");
+    desk.send("+ draft");
+    assert!(!browser.text().contains("was written"), "{}", browser.text());
+
+    // Nobody gets the draft after its user has signed out.
+    browser.follow("Token");
+    browser.click("button[name=sign-out]");
+    browser.back();
+    browser.wait_for("Not signed in");
+    let has_asked = || browser.run("return performance.getEntriesByName(location.href, 'resource').length > 0");
+    eventually("the request for the draft", has_asked, |has_asked| *has_asked == true);
+    throughout(KEY_PAUSE, "no draft", || browser.value("#value"), Option::is_none);
+    desk.sign_in(MASTER);
 
     // Without the script, Back shows the old text with the old version, or the new one with the new version.
     browser.disable_scripts();
@@ -309,6 +324,9 @@ fn a_repeated_form_gets_the_first_answer_and_a_token_is_created_once_even_after_
         ["2", "2", "3"].map(|value| post(&agent, "kv/app/a/edit", &format!("{form}value={value}")));
     assert_eq!((first.status, first.header("location")), (303, repeated.header("location")));
     assert!(other.body.contains(CONFLICT), "{other:?}");
+    // A form whose answer was lost, and that the agent does not remember, finds its own value.
+    let forgotten = format!("{}value=2", form.replace("form-id", "no-id"));
+    assert_eq!(post(&agent, "kv/app/a/edit", &forgotten).status, 303);
     let stranger = ask(&agent, "", "POST /ui/dc1/kv/app/a/edit", &format!("{form}value=2"));
     assert_eq!(stranger.status, 403, "another user's form is no repetition");
 
@@ -323,6 +341,19 @@ fn a_repeated_form_gets_the_first_answer_and_a_token_is_created_once_even_after_
     let body = hidden_fields(&post(&agent, create, &body)) + "description=only-once";
     assert_eq!(token_page(post(&agent, create, &body)), Some(first));
     assert_eq!(tokens().body.matches("only-once").count(), 1);
+}
+
+#[test]
+fn a_folder_needs_its_name_if_the_token_cannot_see_its_locks() {
+    simulate!();
+    let dir = scratch();
+    let agent = start(&dir);
+    write(&agent, MASTER, "acl/policy", &json!({ "Name": "keys", "Rules": r#"key_prefix "" { policy = "write" }"# }));
+    let token = write(&agent, MASTER, "acl/token", &json!({ "Policies": [{ "Name": "keys" }] })).json();
+    for (secret, needs_name) in [(MASTER, false), (token["SecretID"].as_str().expect("a secret"), true)] {
+        let dialog = ask(&agent, secret, "GET /ui/dc1/kv/app/delete-folder", "");
+        assert_eq!((dialog.status, dialog.body.contains("To confirm, type")), (200, needs_name), "{dialog:?}");
+    }
 }
 
 #[test]

@@ -15,6 +15,7 @@ const DRAFT_DELAY_MS = 300;
 /** @type {(fresh: Document) => void} */
 let showAnswer;
 let drafting = 0;
+let hasTyped = false;
 
 /** @param {ParentNode} root */
 const formOf = (root) => /** @type {HTMLFormElement | null} */ (root.querySelector("form[data-kept]"));
@@ -69,7 +70,7 @@ function draftOf(form) {
 /** @param {HTMLFormElement | null} form */
 function keepDraft(form) {
   clearTimeout(drafting);
-  const hasText = form?.querySelector("[name^=drawn-]");
+  const hasText = hasTyped && form?.querySelector("[name^=drawn-]");
   history.replaceState(form && hasText ? { draft: String(draftOf(form)) } : null, "");
 }
 
@@ -91,6 +92,16 @@ function replaceForm(fresh) {
   scrollTo(0, 0);
 }
 
+/** Removes the result of the change that has led to this page, since it would be taken for that of the next. */
+function dropNotice() {
+  const address = new URL(location.href);
+  if (address.searchParams.has("notice")) {
+    address.searchParams.delete("notice");
+    history.replaceState(history.state, "", address);
+    document.querySelector("main > .notice:not([data-kept])")?.remove();
+  }
+}
+
 /** @param {URLSearchParams} body */
 async function send(body) {
   const form = formOf(document);
@@ -100,9 +111,15 @@ async function send(body) {
   setBusy(form, true);
   showNote(form, "unanswered", false);
   showNote(form, "refused", false);
+  dropNotice();
   let refusal = "";
   try {
     const response = await fetch(location.href, { method: "POST", body, signal: AbortSignal.timeout(ANSWER_MS_MAX) });
+    // A draft has stored text too, which nobody may get by going Back after its user has signed out.
+    if (body.has("resume") && response.status === 403) {
+      setBusy(form, false);
+      return;
+    }
     const text = await response.text();
     const fresh = new DOMParser().parseFromString(text, "text/html");
     if (fresh.body.dataset["stream"] && response.redirected) {
@@ -173,6 +190,7 @@ export function startForms(show) {
   });
   document.addEventListener("input", (event) => {
     if (formAt(event)) {
+      hasTyped = true;
       clearTimeout(drafting);
       drafting = setTimeout(() => keepDraft(formOf(document)), DRAFT_DELAY_MS);
     }
@@ -187,6 +205,7 @@ export function startForms(show) {
 
   const [navigation] = /** @type {PerformanceNavigationTiming[]} */ (performance.getEntriesByType("navigation"));
   if (history.state?.draft && navigation?.type === "back_forward") {
+    hasTyped = true;
     send(new URLSearchParams(history.state.draft));
   } else if (history.state?.draft) {
     keepDraft(null);

@@ -59,6 +59,11 @@ impl Fields {
         self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()))
     }
 
+    /// The names of the fields for text.
+    pub(super) fn texts(&self) -> impl Iterator<Item = &str> {
+        self.iter().filter_map(|(name, _)| name.strip_prefix(DRAWN))
+    }
+
     /// Whether a field has the stored text with which it was drawn.
     pub(super) fn is_as_drawn(&self, name: &str) -> bool {
         self.get(name).is_some_and(|text| fingerprint(text) == self.text(&format!("{DRAWN}{name}")))

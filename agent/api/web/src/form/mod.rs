@@ -94,6 +94,13 @@ impl Form {
         !self.version.is_empty() && self.returned().is_some_and(|fields| fields.text(VERSION) != self.version)
     }
 
+    /// Whether an edited form is to be applied, but meets another state. If that state has the edited text, this form
+    /// has probably been applied before, with an unknown outcome.
+    pub(super) fn is_overtaken(&self) -> bool {
+        let is_edited = |fields: &Fields| fields.texts().any(|name| !fields.is_as_drawn(name));
+        self.is_outdated() && self.submission.as_ref().is_some_and(|it| it.may_apply() && is_edited(&it.fields))
+    }
+
     /// The text of a field: the typed one, or the stored one if the user has left the field as it was drawn. A field
     /// that only somebody else has changed thus keeps that change.
     pub(super) fn value<'a>(&'a self, name: &str, stored: Option<&'a str>) -> &'a str {

@@ -16,7 +16,7 @@ use rand::rngs::SysRng;
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
 
-use super::fields::{AGENT, CONFIRM, DRAWN, Fields, RESUME, SECRET, TOKEN};
+use super::fields::{AGENT, CONFIRM, Fields, RESUME, SECRET, TOKEN};
 use super::{Refusal, area, frame, hidden};
 use crate::elements::marked;
 use crate::failure::Failure;
@@ -138,7 +138,7 @@ impl Submission {
     /// Draws the submission from its fields alone. It keeps its version and its agent, so sending it again overwrites
     /// nothing unseen.
     fn draw_alone(&self, scene: &Scene<'_>, status: StatusCode) -> Html {
-        let texts: BTreeSet<&str> = self.fields.iter().filter_map(|(name, _)| name.strip_prefix(DRAWN)).collect();
+        let texts: BTreeSet<&str> = self.fields.texts().collect();
         let (shown, others): (Vec<_>, Vec<_>) = (self.fields.iter())
             .filter(|(name, _)| ![TOKEN, CONFIRM, RESUME, SECRET].contains(name))
             .partition(|(name, value)| texts.contains(name) && !value.is_empty());

@@ -45,13 +45,17 @@ pub(super) async fn edit(request: PageRequest, key: String) -> PageResult {
     let (index, flags) = entry.as_ref().map_or((0, 0), |entry| (entry.modify_index, entry.flags));
     let stored = entry.as_ref().and_then(|entry| editable(&entry.value));
     let editor = Editor { form: Form::new(&request).based_on(index), entry, stored };
+    let done = || Ok(request.done(&request.links.key(&key, Some("edit")), written(&request, &key)));
+    if editor.form.is_overtaken() && !editor.differs() {
+        return done();
+    }
     // Only the page's button sends this field, so a form that a script submits is written without a review.
     if let Some(fields) = editor.form.submitted()?
         && fields.get(REVIEWED).is_none_or(|reviewed| reviewed == editor.fingerprint())
     {
         send(&request, &key, &ChangeRequest::WriteKey { key: key.clone(), value: editor.value(), flags, index })
             .await?;
-        return Ok(request.done(&request.links.key(&key, Some("edit")), written(&request, &key)));
+        return done();
     }
     let Some(entry) = editor.entry.clone() else { return missing(&request, key, editor).await };
     let lock = lock::load(&request, &entry).await?;
@@ -134,7 +138,12 @@ fn editable(value: &[u8]) -> Option<String> {
 
 impl Editor {
     fn is_review(&self) -> bool {
-        self.form.returned().is_some()
+        self.form.returned().is_some_and(|fields| fields.get(REVIEWED).is_some() || self.differs())
+    }
+
+    /// Whether a write would change the key.
+    fn differs(&self) -> bool {
+        self.entry.is_none() || self.value().as_bytes() != self.before()
     }
 
     fn before(&self) -> &[u8] {
@@ -158,7 +167,7 @@ impl Editor {
         let content = html! {
             @if self.is_review() { (review(self.before(), &self.value())) }
             (self.form.input_without_diff(input))
-            @if self.form.is_outdated() && self.stored.is_some() { h2 { (t!("Current value")) } (value(self.before())) }
+            @if self.form.is_outdated() && self.stored.is_some() && self.differs() { h2 { (t!("Current value")) } (value(self.before())) }
         };
         let buttons = html! {
             div .actions {

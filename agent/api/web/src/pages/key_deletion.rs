@@ -57,7 +57,10 @@ fn missing(request: &PageRequest, name: &str) -> Failure {
 
 async fn dialog(request: PageRequest, deletion: Deletion) -> PageResult {
     let name = &deletion.name;
-    let form = Form::new(&request).based_on(deletion.index).confirmed_by(deletion.loss().confirmation(name));
+    let sees_all_locks = deletion.locked.is_ok() && request.reader.reads_all(Resource::Session);
+    let may_hide_a_lock = deletion.value.is_none() && !sees_all_locks;
+    let confirmation = deletion.loss().confirmation(name).or_words_if(may_hide_a_lock, &deletion.loss().words(name));
+    let form = Form::new(&request).based_on(deletion.index).confirmed_by(confirmation);
     if form.submitted()?.is_some() {
         key::send(&request, name, &deletion.change()).await?;
         let (parent, _) = split_key(name);

@@ -20,7 +20,7 @@ use crate::notices::Notice;
 use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
 
 /// The fields of the form as text.
-#[derive(Default, Hash)]
+#[derive(Default, PartialEq, Eq, Hash)]
 struct Draft {
     name: String,
     description: String,
@@ -145,14 +145,23 @@ pub(super) async fn page(request: PageRequest, kind: Kind, item: Option<Item>) -
         guard = Some(read);
     }
     let stored = item.as_ref().map(|item| Draft::stored(kind, item));
+    let done = |id| {
+        let text = request.say(|| t!("saved").to_owned());
+        Ok(request.done(&address(&request.links, kind, id, ""), Notice { mark: Mark::Good, text }))
+    };
+    if let Some((item, stored)) = item.as_ref().zip(stored.as_ref())
+        && form.is_overtaken()
+        && Draft::submitted(&form, stored) == *stored
+    {
+        return done(item.id);
+    }
     if let Some(fields) = form.submitted()? {
         let body = Draft::submitted(&form, &stored.unwrap_or_default()).body(kind, &request.links.datacenter);
         let id = match &item {
             Some(item) => update(&request, kind, item, body).await?,
             None => create(&request, kind, fields, body).await?,
         };
-        let text = request.say(|| t!("saved").to_owned());
-        return Ok(request.done(&address(&request.links, kind, id, ""), Notice { mark: Mark::Good, text }));
+        return done(id);
     }
     let draw = move |scene: &Scene<'_>| {
         let (title, back) = match &item {
