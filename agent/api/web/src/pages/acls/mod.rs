@@ -25,7 +25,7 @@ use shared_lists::value::{Now, Value};
 use shared_time::WallTime;
 use uuid::Uuid;
 
-use crate::elements::{self, Clock, Column, column, marked, shown, text};
+use crate::elements::{self, Clock, Column, cell, column, marked, shown, text};
 use crate::failure::{Failure, Hidden};
 use crate::links::{Links, ListAddress, ROWS};
 use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
@@ -36,8 +36,13 @@ const TOKENS: &[Column] = &[
     column("ROLES", "roles", "rank-2"),
     column("EXPIRES", "expires", "tight rank-1"),
     column("ACCESSOR", "id", "tight rank-3"),
+    column("IN USE", "", "tight rank-2"),
 ];
-const POLICIES: &[Column] = &[column("NAME", "name", "name"), column("DESCRIPTION", "description", "rank-1")];
+const POLICIES: &[Column] = &[
+    column("NAME", "name", "name"),
+    column("DESCRIPTION", "description", "rank-1"),
+    column("DATACENTERS", "datacenters", "rank-2"),
+];
 const ROLES: &[Column] = &[
     column("NAME", "name", "name"),
     column("DESCRIPTION", "description", "rank-1"),
@@ -102,6 +107,7 @@ struct Item {
     description: String,
     rules: String,
     datacenters: Vec<String>,
+    is_policy: bool,
     policies: Vec<AclLink>,
     /// The names of the policies that a token has through its roles. Only a list that is filtered by policy reads them.
     role_policies: Vec<String>,
@@ -111,6 +117,8 @@ struct Item {
     secret: String,
     auth_method: String,
     is_local: bool,
+    /// Whether this is the reader's own token. Only a list sets it.
+    is_in_use: bool,
     created_at: Option<WallTime>,
     expires_at: Option<WallTime>,
 }
@@ -149,6 +157,7 @@ impl From<&AclPolicy> for Item {
             description: fields.description,
             rules: fields.rules,
             datacenters: fields.datacenters,
+            is_policy: true,
             ..Self::default()
         }
     }
@@ -232,6 +241,8 @@ fn address(links: &Links, kind: Kind, id: Uuid, action: &str) -> String {
 async fn list(request: PageRequest, kind: Kind) -> PageResult {
     let address = request.list_address(&[]);
     let mut all = read(&request, kind, None).await?;
+    let own = Uuid::try_parse(request.reader.accessor()).ok().filter(|_| kind == Kind::Token);
+    all.iter_mut().for_each(|item| item.is_in_use = Some(item.id) == own);
     let filter = Filter::of::<&Item>(&address.filter);
     let fields = <&Item>::fields();
     if kind == Kind::Token && (0..fields.len()).any(|at| fields[at] == ROLE_POLICIES && filter.names(at)) {
@@ -277,6 +288,14 @@ impl<'a> Row<'a> for &'a Item {
             Value::Names(item.grants.node_identities.iter().map(|identity| &*identity.node).collect())
         }),
         RowField::new(Field::text(&["login", "method"]).unsearched(), |item| item.auth_method.as_str().into()),
+        RowField::new(Field::text(&["grants"]).unsearched(), |item| {
+            let links = item.policies.iter().chain(&item.roles).map(|link| &*link.name);
+            let services = item.grants.service_identities.iter().map(|identity| &*identity.service);
+            let nodes = item.grants.node_identities.iter().map(|identity| &*identity.node);
+            Value::Names(links.chain(services).chain(nodes).collect())
+        }),
+        RowField::new(Field::text(&["datacenters"]), |item| item.datacenters()),
+        RowField::new(Field::text(&["in_use"]), |item| item.in_use()),
         RowField::new(Field::text(&["rules"]).unsearched(), |item| Value::prose(item.rules.as_str())),
         RowField::new(Field::new(field::Kind::Time, &["expires"]), |item| {
             item.expires_at.map_or(Value::Inapplicable, Value::DateTime)
@@ -287,6 +306,16 @@ impl<'a> Row<'a> for &'a Item {
         }),
     ];
     const ORDER: &'static str = "name";
+}
+
+impl Item {
+    fn datacenters(&self) -> Value<'_> {
+        if self.is_policy && self.datacenters.is_empty() { "all".into() } else { Value::names(&self.datacenters) }
+    }
+
+    fn in_use(&self) -> Value<'_> {
+        if self.is_in_use { "here".into() } else { Value::Empty }
+    }
 }
 
 fn link_names(links: &[AclLink]) -> Value<'_> {
@@ -326,11 +355,13 @@ fn draw_row(scene: &Scene<'_>, kind: Kind, row: &Item) -> Html {
                 @if !row.token_name.is_empty() { div .identity { (text(&row.description)) } }
             }
             @if kind != Kind::Token { td .rank-1 { (text(&row.description)) } }
-            @if kind != Kind::Policy { td { (tags(scene, Kind::Policy, &row.policies)) } }
+            @if kind == Kind::Policy { td .rank-2 { (cell(row.datacenters())) } }
+            @else { td { (tags(scene, Kind::Policy, &row.policies)) } }
             @if kind == Kind::Token {
                 td .rank-2 { (tags(scene, Kind::Role, &row.roles)) }
                 td .tight .rank-1 { @if let Some(at) = row.expires_at { (Clock(at)) } @else { "-" } }
                 td .tight .rank-3 .code { (row.id) }
+                td .tight .rank-2 { (cell(row.in_use())) }
             }
         }
     }
