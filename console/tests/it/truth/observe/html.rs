@@ -34,7 +34,9 @@ pub(super) fn node_parts(page: &Page) -> Vec<Row> {
     let status = document.first(".title .mark").map(words).unwrap_or_default();
     let mut parts = vec![fact("title", &name(document, "h1")), fact("status", &status)];
     let terms = document.all("main dt").into_iter().map(Element::text);
-    let terms = terms.filter(|term| term == "Address" || term.starts_with("meta."));
+    // Agents choose the metadata with Consul's reserved prefix.
+    let is_drawn_meta = |term: &str| term.starts_with("meta.") && !term.starts_with("meta.consul-");
+    let terms = terms.filter(|term| term == "Address" || is_drawn_meta(term));
     parts.extend(terms.filter_map(|term| Some(fact(&term, &page.fact(&term)?.text()))));
     let check = |check: &Element, subject: &str| {
         let status = check.first(".mark").map(words).unwrap_or_default();
