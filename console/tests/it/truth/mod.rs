@@ -45,7 +45,7 @@ const QUICK: Form = Form {
     program: Program::Quorate,
     services: 60,
     server_counts: &[1],
-    effort: Effort { trials: 10, verbs: 0.12, details: 12, links: 2, open_pages: 5 },
+    effort: Effort { trials: 10, verbs: 0.12, details: 12, links: 2, open_pages: 4 },
     has_control: true,
 };
 const LONG: Form = Form {

@@ -31,7 +31,11 @@ fn write(element: &Element, lines: &mut Vec<String>) {
         name => {
             let mut attributes: Vec<_> = element.attributes.iter().collect();
             attributes.sort();
-            lines.push(format!("<{name} {attributes:?}>"));
+            let mut tag = format!("<{name}");
+            attributes
+                .into_iter()
+                .for_each(|(name, value)| tag.extend([" ", name.as_str(), "=\"", value.as_str(), "\""]));
+            lines.push(tag + ">");
             for child in &element.children {
                 match child {
                     Node::Element(child) => write(child, lines),

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::outline::difference;
 use super::visitor::{Page, Visitor};
-use crate::http::Stream;
+use crate::http::{Answer, Stream};
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
@@ -19,15 +19,17 @@ pub struct Tabs {
 
 struct Tab {
     url: String,
-    shown: Mutex<Arc<Page>>,
+    /// Most answers are replaced before anybody looks, so only a look parses one.
+    shown: Mutex<Answer>,
 }
 
 impl Tabs {
     #[track_caller]
     pub fn open(visitor: &Visitor, urls: &[impl AsRef<str>]) -> Self {
-        let tab = |url: &str| Tab { url: url.to_owned(), shown: Mutex::new(Arc::new(visitor.open(url))) };
+        let load = |url: &str| visitor.fetch("GET", url, "").unwrap_or_else(|error| panic!("GET {url}: {error}")).1;
+        let tab = |url: &str| Tab { url: url.to_owned(), shown: Mutex::new(load(url)) };
         let tabs: Arc<[Tab]> = urls.iter().map(|url| tab(url.as_ref())).collect();
-        let stream = tabs[0].page().body("data-stream");
+        let stream = tabs[0].data("stream");
         let followed = Arc::downgrade(&tabs);
         let follower = visitor.clone();
         thread::spawn(move || follow(&follower, &stream, &followed));
@@ -54,21 +56,22 @@ impl Tabs {
 
 impl Tab {
     fn page(&self) -> Arc<Page> {
-        Arc::clone(&self.shown.lock().expect("no panic"))
+        Arc::new(Page::parse(self.url.clone(), &self.shown.lock().expect("no panic")))
+    }
+
+    /// An attribute of the body.
+    fn data(&self, name: &str) -> String {
+        let shown = self.shown.lock().expect("no panic");
+        let value = shown.body.split_once(&format!(" data-{name}=\"")).and_then(|(_, rest)| rest.split_once('"'));
+        value.unwrap_or_else(|| panic!("no data-{name} in {shown:?}")).0.to_owned()
     }
 
     fn refresh(&self, visitor: &Visitor) {
-        let page = visitor.request("GET", &self.url, "").ok().filter(|page| page.document.first("#page").is_some());
-        if let Some(page) = page {
-            *self.shown.lock().expect("no panic") = Arc::new(page);
+        if let Ok((_, answer)) = visitor.fetch("GET", &self.url, "")
+            && answer.header("content-type").is_some_and(|it| it.starts_with("text/html"))
+        {
+            *self.shown.lock().expect("no panic") = answer;
         }
-    }
-}
-
-impl Page {
-    fn body(&self, attribute: &str) -> String {
-        let body = self.document.elements().flat_map(|html| html.elements()).find(|it| it.name == "body");
-        body.and_then(|body| body.attribute(attribute)).unwrap_or_else(|| panic!("no {attribute}")).to_owned()
     }
 }
 
@@ -88,7 +91,7 @@ fn follow(visitor: &Visitor, url: &str, tabs: &Weak<[Tab]>) {
                 && let Some(tabs) = tabs.upgrade()
             {
                 let Some(version) = frame.lines().find_map(|line| line.strip_prefix("data: ")) else { continue };
-                let outdated = tabs.iter().zip(&fetchers).filter(|(tab, _)| tab.page().body("data-version") != version);
+                let outdated = tabs.iter().zip(&fetchers).filter(|(tab, _)| tab.data("version") != version);
                 for (_, fetcher) in outdated {
                     // The error is ignored, because it means that a fetch is due already.
                     let _ = fetcher.try_send(());

@@ -6,7 +6,7 @@ use std::io;
 use std::time::Duration;
 
 use super::html::Element;
-use crate::http;
+use crate::http::{self, Answer};
 
 const ANSWER_MAX: Duration = Duration::from_secs(60);
 const REDIRECTS_MAX: usize = 5;
@@ -67,7 +67,12 @@ impl Visitor {
         self.request("POST", &url, &pairs.join("&")).unwrap_or_else(|error| panic!("POST {url}: {error}"))
     }
 
-    pub(super) fn request(&self, method: &str, url: &str, body: &str) -> io::Result<Page> {
+    fn request(&self, method: &str, url: &str, body: &str) -> io::Result<Page> {
+        self.fetch(method, url, body).map(|(url, answer)| Page::parse(url, &answer))
+    }
+
+    /// Follows redirects, and returns the last address with its answer.
+    pub(super) fn fetch(&self, method: &str, url: &str, body: &str) -> io::Result<(String, Answer)> {
         let send = |line: String, body: &str| http::request_with(&self.address, &line, &self.headers, body, ANSWER_MAX);
         let mut url = without_fragment(url).to_owned();
         let mut answer = send(format!("{method} {url}"), body)?;
@@ -76,11 +81,15 @@ impl Visitor {
             url = without_fragment(location).to_owned();
             answer = send(format!("GET {url}"), "")?;
         }
-        Ok(Page { url, status: answer.status, document: Element::parse(&answer.body) })
+        Ok((url, answer))
     }
 }
 
 impl Page {
+    pub(super) fn parse(url: String, answer: &Answer) -> Self {
+        Self { url, status: answer.status, document: Element::parse(&answer.body) }
+    }
+
     /// The text of the header below the navigation: the verdict, and the numbers of problems.
     pub fn verdict(&self) -> String {
         self.document.text_of("header .verdict")
