@@ -78,11 +78,12 @@ fn a_stream_follows_from_the_join_of_its_client_to_the_end_of_its_token() {
     let client =
         Agent::start(dirs[0].path(), &["-ui", "-node=two", &data(0), &join, "-retry-interval=1s", ACL, AGENT_TOKEN]);
     for path in agent_web::page_paths() {
-        let answer = ask(&client, "root", &format!("GET /ui/dc1/{path}"), "");
-        assert!(answer.body.contains("the permissions are not known yet"), "{path}: {answer:?}");
-        assert!(["Not allowed", "may not", "deleted"].iter().all(|it| !answer.body.contains(it)), "{path}: {answer:?}");
-        assert!(answer.body.contains("checks not read"), "{path}: {answer:?}");
-        assert_eq!(answer.status, if path == "sign-in" { 200 } else { 503 }, "{path}");
+        let page = Visitor::at(&client.http()).with_token("root").open(&format!("/ui/dc1/{path}"));
+        let all = page.document.text();
+        assert!(page.text().contains("the permissions are not known yet"), "{page:?}");
+        assert!(["Not allowed", "may not", "deleted"].iter().all(|it| !all.contains(it)), "{page:?}");
+        assert!(page.verdict().contains("checks not read"), "{page:?}");
+        assert_eq!(page.status, if path == "sign-in" { 200 } else { 503 }, "{path}");
     }
     let mut versions = Versions::open(&client, "root");
     assert_eq!(versions.next(), "unresolved");
