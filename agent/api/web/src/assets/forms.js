@@ -115,12 +115,12 @@ async function send(body) {
   let refusal = "";
   try {
     const response = await fetch(location.href, { method: "POST", body, signal: AbortSignal.timeout(ANSWER_MS_MAX) });
+    const text = await response.text();
     // A draft has stored text too, which nobody may get by going Back after its user has signed out.
     if (body.has("resume") && response.status === 403) {
       setBusy(form, false);
       return;
     }
-    const text = await response.text();
     const fresh = new DOMParser().parseFromString(text, "text/html");
     if (fresh.body.dataset["stream"] && response.redirected) {
       keepDraft(null);

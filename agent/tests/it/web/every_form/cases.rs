@@ -50,6 +50,7 @@ pub(super) struct Case {
     pub(super) effect: Effect,
     pub(super) write: Option<Rival>,
     pub(super) deletion: Option<Rival>,
+    pub(super) needs_failed_member: bool,
 }
 
 /// The intended change: the answer at `path` has `text` this often.
@@ -72,7 +73,7 @@ pub(super) struct Rival {
 
 impl Case {
     fn new(path: String, effect: Effect) -> Self {
-        Self { path, typed: Vec::new(), effect, write: None, deletion: None }
+        Self { path, typed: Vec::new(), effect, write: None, deletion: None, needs_failed_member: false }
     }
 }
 
@@ -169,6 +170,7 @@ fn change_acl(site: &Site, name: &str, kind @ (endpoint, list): Kind, action: &s
         effect: if is_edit { once(&object, "mine") } else { gone(&format!("/v1/acl/{list}"), name) },
         write: revocation.map(|rival| Rival { revokes: is_edit.then_some(right), ..rival }),
         deletion: final_rival(format!("DELETE {object}"), ""),
+        needs_failed_member: false,
     }
 }
 
@@ -203,8 +205,17 @@ fn transfer(site: &Site, _: &str) -> Case {
 
 fn remove_node(site: &Site, role: &str, action: &str, list: &str) -> Case {
     let name = format!("{role}-{}", site.round);
+    let is_peer = role == "peer";
+    let deletion = if is_peer {
+        let configuration = site.call(&format!("GET {list}"), "");
+        let peer = configuration["Servers"].as_array().into_iter().flatten().find(|peer| peer["Node"] == name);
+        format!("DELETE /v1/operator/raft/peer?id={}", text(&peer.expect("the peer")["ID"]))
+    } else {
+        format!("PUT /v1/agent/force-leave/{name}?prune")
+    };
     Case {
-        deletion: final_rival(format!("PUT /v1/agent/force-leave/{name}?prune"), ""),
+        deletion: final_rival(deletion, ""),
+        needs_failed_member: !is_peer,
         ..Case::new(format!("nodes/{name}/{action}"), gone(list, &name))
     }
 }

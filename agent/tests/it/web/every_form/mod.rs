@@ -54,16 +54,17 @@ fn run(rounds: usize) {
     let seed = std::env::var("QUORATE_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(rand::random);
     println!("seed {seed} (QUORATE_SEED repeats it)");
     let mut dice = SmallRng::seed_from_u64(seed);
-    let [mut early, late] = [FORMS, OF_FAILED_NODES].map(|forms| -> Vec<(Prepare, usize)> {
-        forms.iter().map(|prepare| (*prepare, dice.random_range(0..EVENTS.len()))).collect()
-    });
+    let mut early: Vec<(Prepare, usize)> =
+        FORMS.iter().map(|form| (*form, dice.random_range(0..EVENTS.len()))).collect();
+    let mut late: Vec<(Prepare, usize)> =
+        OF_FAILED_NODES.iter().copied().zip(dice.random_range(0..EVENTS.len())..).collect();
     let mut user = User::start();
     let mut failures = Vec::new();
     for round in 0..rounds {
         user.site.begin_round(round);
         early.shuffle(&mut dice);
         failures.extend(early.iter().filter_map(|(prepare, first)| user.attempt(*prepare, first + round)));
-        user.site.wait_for_failed_nodes();
+        user.site.fail_clients();
         if round == 0 {
             let site = &mut user.site;
             let known: BTreeSet<_> =
@@ -72,6 +73,8 @@ fn run(rounds: usize) {
             failures.extend(found.difference(&known).map(|form| format!("{form} is missing in cases.rs")));
             failures.extend(known.difference(&found).map(|form| format!("no link leads to {form}")));
         }
+        // One of these at most meets a restart, after which the agent knows no failed member.
+        late.sort_by_key(|(_, first)| EVENTS[(first + round) % EVENTS.len()] == Event::Restart);
         failures.extend(late.iter().filter_map(|(prepare, first)| user.attempt(*prepare, first + round)));
     }
     assert!(failures.is_empty(), "seed {seed}:\n{}", failures.join("\n"));
@@ -158,7 +161,8 @@ impl User {
             if own_token.is_some() {
                 self.sign_in(MASTER);
             }
-            if is_moot || was_made || rival.is_some_and(|rival| rival.is_final) {
+            let is_forgotten = event == Event::Restart && case.needs_failed_member;
+            if is_moot || is_forgotten || was_made || rival.is_some_and(|rival| rival.is_final) {
                 return;
             }
             self.send_until_taken(case);

@@ -11,8 +11,6 @@ use crate::web::live::ask;
 
 /// With a gossip key, the user stays signed in when the client restarts.
 const GOSSIP_KEY: &str = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=";
-/// The nodes that fail in each round. Their names end in its number.
-const FAILED: [&str; 3] = ["forced", "pruned", "peer"];
 
 pub(super) struct Site {
     pub(super) ui: Agent,
@@ -58,25 +56,26 @@ impl Site {
         site
     }
 
-    /// Starts the nodes that a round uses up, and kills those that must fail.
+    /// Starts the nodes that a round uses up. Their names end in its number.
     pub(super) fn begin_round(&mut self, round: usize) {
         self.round = round;
-        let join = format!("-retry-join={}", self.servers[0].address);
-        let victims = FAILED.map(|name| {
-            let flags: &[&str] = if name == "peer" { &[&join, "-server"] } else { &[&join] };
-            start(&mut self.dirs, &format!("{name}-{round}"), flags)
-        });
         self.lonely = Some(start(&mut self.dirs, &format!("lonely-{round}"), &[]));
-        self.wait_for("/v1/operator/raft/configuration", &format!("peer-{round}"));
-        for (name, mut victim) in FAILED.into_iter().zip(victims) {
-            self.wait_for("/v1/catalog/nodes", &format!("{name}-{round}"));
-            victim.stop(Signal::KILL);
-        }
+        let name = format!("peer-{round}");
+        let mut peer = start(&mut self.dirs, &name, &["-server", "-retry-join", &self.servers[0].address]);
+        self.wait_for("/v1/operator/raft/configuration", &name);
+        peer.stop(Signal::KILL);
     }
 
-    pub(super) fn wait_for_failed_nodes(&self) {
-        for name in FAILED {
-            self.wait_for(&format!("/v1/health/node/{name}-{}", self.round), "critical");
+    /// Lets two clients fail. The client with the pages knows them only until its next start.
+    pub(super) fn fail_clients(&mut self) {
+        let names = ["forced", "pruned"].map(|role| format!("{role}-{}", self.round));
+        let clients = names.each_ref().map(|name| start(&mut self.dirs, name, &["-retry-join", &self.ui.address]));
+        for (name, mut client) in names.iter().zip(clients) {
+            self.wait_for("/v1/catalog/nodes", name);
+            client.stop(Signal::KILL);
+        }
+        for name in names {
+            self.wait_for(&format!("/v1/health/node/{name}"), "critical");
         }
     }
 
