@@ -48,11 +48,9 @@ fn every_form_meets_each_event() {
     run(EVENTS.len());
 }
 
-/// Takes every form in each round, with another event than in the rounds before.
-#[expect(clippy::print_stdout, reason = "the seed repeats a failure")]
+/// Takes every form in each round, with another event than in the rounds before. `QUORATE_SEED` draws others.
 fn run(rounds: usize) {
-    let seed = std::env::var("QUORATE_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(rand::random);
-    println!("seed {seed} (QUORATE_SEED repeats it)");
+    let seed = std::env::var("QUORATE_SEED").map_or(0, |seed| seed.parse().expect("a number in QUORATE_SEED"));
     let mut dice = SmallRng::seed_from_u64(seed);
     let mut early: Vec<(Prepare, usize)> =
         FORMS.iter().map(|form| (*form, dice.random_range(0..EVENTS.len()))).collect();
