@@ -1,4 +1,4 @@
-//! What the deletion of keys, an ACL object or a session destroys, and the words that confirm it.
+//! The loss by a deletion of keys, an ACL object or a session, and the words that confirm it.
 
 use shared_i18n::t;
 

@@ -12,7 +12,7 @@ use crate::timeline::{Phase, Timeline};
 /// Gossip reports one failure or partition within this time.
 const DETECTION_US: u64 = 60_000_000;
 
-/// What is remembered of the past, and the present state.
+/// The remembered past, and the present state.
 #[derive(Clone, Copy)]
 pub struct Remembered<'a> {
     pub elections: &'a ElectionLog,

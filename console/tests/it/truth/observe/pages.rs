@@ -15,7 +15,7 @@ use crate::truth::site::escaped;
 
 const ROOT: &str = "/ui/dc1/";
 
-/// What the pages show besides their lists.
+/// The contents of the pages besides their lists.
 #[derive(Clone, Default)]
 pub(in crate::truth) struct Pages {
     /// By address.
