@@ -97,8 +97,9 @@ fn each_change_of_status_and_each_write_has_a_row_in_events_and_the_report() {
     for verb in [&["events"][..], &["report", "-"]] {
         let (_, text) = agent.run(verb);
         for id in ["web-1", "web-2"] {
-            let subject = format!("web ({id}): ");
-            let changes: Vec<_> = text.split(&subject).skip(1).filter_map(|rest| rest.get(..19)).collect();
+            let suffix = format!(" ({id})");
+            let rows = text.split("web: ").skip(1).filter_map(|rest| rest.split_at_checked(19));
+            let changes: Vec<_> = rows.filter(|(_, rest)| rest.starts_with(&suffix)).map(|row| row.0).collect();
             assert_eq!(changes, ["passing to critical", "critical to passing", "passing to critical"], "{text}");
         }
     }
