@@ -11,6 +11,8 @@
 const ANSWER_MS_MAX = 90_000;
 /** Browsers limit how often the history may be changed. */
 const DRAFT_DELAY_MS = 300;
+/** The next page is opened no sooner, since the second click of a double click could precede its script. */
+const DOUBLE_CLICK_MS = 500;
 
 /** @type {(fresh: Document) => void} */
 let showAnswer;
@@ -112,6 +114,7 @@ async function send(body) {
   showNote(form, "unanswered", false);
   showNote(form, "refused", false);
   dropNotice();
+  const clicksEnd = new Promise((resolve) => setTimeout(resolve, DOUBLE_CLICK_MS));
   let refusal = "";
   try {
     const response = await fetch(location.href, { method: "POST", body, signal: AbortSignal.timeout(ANSWER_MS_MAX) });
@@ -123,6 +126,7 @@ async function send(body) {
     }
     const fresh = new DOMParser().parseFromString(text, "text/html");
     if (fresh.body.dataset["stream"] && response.redirected) {
+      await clicksEnd;
       keepDraft(null);
       location.assign(response.url);
       return;
