@@ -89,7 +89,7 @@ impl Datacenter {
                 t!("replication stalled: {cause}", cause)
             }
         });
-        let of_service = self.instances.map_or(Mark::Good, Mark::from);
+        let of_service = self.instances.filter(|it| it.total() > 0).map_or(Mark::Good, Mark::from);
         if mark == Mark::Good || of_service == Mark::Failed {
             mark = of_service;
         }
