@@ -100,3 +100,20 @@ impl Datacenter {
         (mark, parts.into_iter().flatten().collect::<Vec<_>>().join(" · "))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_datacenter_is_marked_for_failing_instances_but_not_for_a_service_that_it_lacks() {
+        let mark = |passing, critical| {
+            let instances = Some(HealthCounts { passing, critical, ..HealthCounts::default() });
+            Datacenter { leader: "10.0.0.1:8300".to_owned(), instances, ..Datacenter::default() }.summary().0
+        };
+        assert_eq!(mark(0, 0), Mark::Good);
+        assert_eq!(mark(2, 0), Mark::Good);
+        assert_eq!(mark(1, 1), Mark::Warning);
+        assert_eq!(mark(0, 2), Mark::Failed);
+    }
+}
