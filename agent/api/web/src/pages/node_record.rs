@@ -99,7 +99,8 @@ impl Node {
 
     /// The checks of maintenance mode that only this agent or only the catalog has, each with whether it is the agent's.
     pub(super) fn unsynced_maintenance(&self) -> Vec<(&CheckFields, bool)> {
-        let (Some(own), Some(_)) = (&self.own_maintenance, &self.record) else { return Vec::new() };
+        let is_in_catalog = self.record.is_some();
+        let Some(own) = self.own_maintenance.as_ref().filter(|_| is_in_catalog) else { return Vec::new() };
         let in_catalog: Vec<&CheckFields> = self.maintenance_in_catalog().collect();
         let begun = own.iter().filter(|check| in_catalog.iter().all(|other| other.id != check.id));
         let ended = in_catalog.iter().copied().filter(|check| own.iter().all(|other| other.id != check.id));

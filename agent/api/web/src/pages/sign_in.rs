@@ -22,24 +22,25 @@ pub(super) async fn page(request: PageRequest) -> PageResult {
             return Ok(Reply::Token { to: request.links.here.clone(), secret: String::new() });
         }
         let secret = fields.text(SECRET);
-        check(&request, secret).await.map_err(Refusal::Invalid)?;
+        check(&request, secret).await?;
         return Ok(Reply::Token { to: destination(&request, secret).await, secret: secret.to_owned() });
     }
     let own = if request.reader.is_signed_in() { own_token(&request).await } else { None };
     View::new(move |scene| Drawn { title: t!("Sign in").to_owned(), content: draw(scene, &form, own.as_ref()) }).reply()
 }
 
-/// Returns the message for a token that cannot be used.
-async fn check(request: &PageRequest, secret: &str) -> Result<(), String> {
+/// Refuses a token that cannot be used.
+async fn check(request: &PageRequest, secret: &str) -> Result<(), Refusal> {
     if secret.is_empty() {
-        return Err(request.say(|| t!("The token is missing.")).to_owned());
+        return Err(Refusal::Invalid(request.say(|| t!("The token is missing.")).to_owned()));
     }
-    request.reader.check(secret).await.map_err(|error| match error.origin() {
+    let Err(error) = request.reader.check(secret).await else { return Ok(()) };
+    Err(Refusal::Invalid(match error.origin() {
         error @ Error::AclNotFound(_) if !error.is_token_unresolved() => {
             request.say(|| t!("Nobody knows this token: it may have expired.")).to_owned()
         }
         error => request.say(|| t!("The token could not be checked: {error}.", error)),
-    })
+    }))
 }
 
 /// Returns the page that has asked for the token, or this one with an explanation if that page refuses the token too.

@@ -131,7 +131,7 @@ impl Site {
         self.wait_for("/v1/status/leader", &format!("{next}:"));
     }
 
-    /// Starts the client again when it has ended, and waits until it has joined.
+    /// Restarts the client once it has exited, and waits until it has joined.
     pub(super) fn start_ui_again(&mut self) {
         self.ui.start_again();
         self.call("GET /v1/acl/tokens", "");
