@@ -27,6 +27,7 @@ from . import (
     migration_faults,
     migration_locks,
     rehearsal,
+    ssh_config,
     statements,
     strangers,
     trials,
@@ -144,7 +145,7 @@ def links(makers: dict[str, Maker]) -> bool:
 
 
 def console_drills(makers: dict[str, Maker], args: argparse.Namespace) -> bool:
-    drills = actions.DRILLS + loopback_client.DRILLS + statements.DRILLS
+    drills = actions.DRILLS + loopback_client.DRILLS + ssh_config.DRILLS + statements.DRILLS
     if unknown := set(args.names) - {it.name for it in drills}:
         sys.exit(f"no such drill: {', '.join(unknown)}; there are: {', '.join(it.name for it in drills)}")
     if args.names:
@@ -238,7 +239,7 @@ def main() -> bool:
     if args.drill not in ("cache", "hiccups", "limits", "recovery", "strangers"):
         programs.require("haproxy", "ssh", "sshd")
     programs.require(
-        *{"faults": ["curl", "strace", "prlimit"], "console": ["tmux"], "migrate": ["tmux", "setpriv"]}.get(
+        *{"faults": ["curl", "strace", "prlimit"], "console": ["tmux", "curl"], "migrate": ["tmux", "setpriv"]}.get(
             args.drill, []
         )
     )

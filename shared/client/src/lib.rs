@@ -47,8 +47,6 @@ pub use trust::Recipients;
 /// The default time limit of a request. It is longer than an agent takes for a write that waits for a leader, or for a
 /// join with several addresses.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(60);
-/// The time for a user to answer the questions of `ssh`.
-const LOGIN_TIMEOUT: Duration = Duration::from_secs(180);
 /// The most times that a request is sent through a load balancer in order to reach a particular node.
 pub const BALANCER_ATTEMPTS_MAX: usize = 32;
 /// Large enough for the export of a large KV tree, and small enough to protect the memory.
@@ -177,11 +175,21 @@ impl Client {
     }
 
     /// Opens the ssh tunnel, if the address has one. This is the only call during which `ssh` may prompt at the
-    /// terminal.
+    /// terminal, and its messages go to standard error.
     pub fn log_in(&self) -> BoxFuture<'_, Result<(), Failure>> {
+        self.open_tunnel(ssh::Prompts::Allowed, Duration::MAX)
+    }
+
+    /// Opens the ssh tunnel, if the address has one, for requests whose time limit is too short for a login.
+    pub fn wait_for_login(&self, limit: Duration) -> BoxFuture<'_, Result<(), Error>> {
+        let failed = |failure| Error::Request { method: "Forward", url: self.shown.clone(), failure };
+        self.open_tunnel(ssh::Prompts::Refused, limit).map(move |opened| opened.map_err(failed)).boxed()
+    }
+
+    fn open_tunnel(&self, prompts: ssh::Prompts, limit: Duration) -> BoxFuture<'_, Result<(), Failure>> {
         async move {
             let Some(tunnel) = &self.transport.tunnel else { return Ok(()) };
-            tunnel.open(ssh::Prompts::Allowed, LOGIN_TIMEOUT).await
+            tunnel.open(prompts, limit).await
         }
         .boxed()
     }

@@ -20,8 +20,8 @@ use super::ssh::{Prompts, Tunnel};
 use super::{Error, Failure, FileError, Settings};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// The most attempts to connect to the tunnel. With the pause between attempts, this is the time that `ssh` gets to
-/// listen on a busy machine.
+/// The most attempts to connect to the tunnel. With the pause between attempts, this is the time in which an `ssh` that
+/// has closed its socket must end, so that the next one starts.
 const LISTEN_ATTEMPTS_MAX: usize = 20;
 const LISTEN_PERIOD: Duration = Duration::from_millis(50);
 
@@ -123,8 +123,8 @@ impl Transport {
         for _ in 0..LISTEN_ATTEMPTS_MAX {
             let copy = local_end.as_ref().and_then(|_| request.try_clone());
             match self.send_once(request, limit).await {
-                // A refusal at the local end of the tunnel says nothing about the agent: `ssh` creates its socket
-                // before it listens, and leaves it behind when it ends.
+                // A refusal at the local end of the tunnel says nothing about the agent: `ssh` leaves its socket
+                // behind when it ends.
                 Err(Failure::Refused { address }) if Some(&address) == local_end.as_ref() => {}
                 result => return result,
             }

@@ -20,8 +20,8 @@ use crate::base::settings::REQUEST_TIMEOUT;
 
 /// The time that a way has before the next one is tried too, since a firewall drops packets without an answer.
 const HEAD_START: Duration = Duration::from_secs(2);
-/// The most requests that wait for one login by ssh, which may take longer than a request.
-const LOGIN_WAITS_MAX: usize = 3;
+/// The time for a login by ssh, which may take longer than a request, for example through a jump host.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A node's agent that has answered.
 pub(crate) struct Found {
@@ -90,13 +90,8 @@ fn client(settings: &Settings) -> Result<Client, WayError> {
 
 /// Like [`route::find`], but waits for a slow login.
 async fn find_route(client: &Client) -> Result<(Route, Sample), WayError> {
-    let mut found = route::find(client).await;
-    for _ in 1..LOGIN_WAITS_MAX {
-        if address::is_ssh(client.address()) && matches!(found, Err(ConnectionError::TimedOut)) {
-            found = route::find(client).await;
-        }
-    }
-    found.map_err(way_error)
+    client.wait_for_login(LOGIN_TIMEOUT).await.map_err(|error| way_error(classify(&error)))?;
+    route::find(client).await.map_err(way_error)
 }
 
 /// Returns a client whose reads below `/v1/agent` one agent answers, and the identity of that agent.
