@@ -6,10 +6,11 @@ import signal
 import time
 
 from lab.cluster import until
+from lab.credentials import grant, secret
 from lab.hosts import address, send
 
 from .screen import Screen
-from .testbed import FAR_SERVERS, ROUTES, SERVERS
+from .testbed import CLIENT, FAR_SERVERS, ROUTES, SERVERS
 from .trials import USUAL, Drill, Trial, expect
 
 
@@ -120,6 +121,27 @@ def quiet_screen(trial: Trial) -> None:
     trial.everywhere(judge)
 
 
+def denied_probes(trial: Trial) -> None:
+    """A console with a narrow token probes what it may read. Its refusals are not those of a program."""
+    cluster = trial.cluster
+    token = f"narrow-{trial.number}"
+    cluster.ask("acl/policy", body={"Name": token, "Rules": grant("read", "agent", "node", "service")})
+    cluster.ask("acl/token", body={"SecretID": secret(token), "Policies": [{"Name": token}]})
+    with trial.screen(trial.at, token) as screen:
+        screen.shows("QUORUM")
+        cluster.use("doctor", at=trial.at, token=token, seconds=60)
+        for key in "350":
+            screen.press(key)
+            screen.watch(1)
+        listed = cluster.use("denied", at=trial.at, token=token)
+    expect(listed.returncode != 1, "it fails", listed)
+    expect(not re.search(r"GET /v1/|RPC (ACL|Operator)\.", listed.stdout), "it lists the console's probes", listed)
+    if trial.is_ours:
+        cluster.run(CLIENT, "curl", "-X", "PUT", "-H", f"X-Consul-Token: {secret(token)}", "127.0.0.1:8500/v1/kv/app")
+        listed = cluster.use("denied", at=trial.at, token=token)
+        expect("PUT /v1/kv/app" in listed.stdout, "a program's refusal is missing", listed)
+
+
 def no_client_certificate(trial: Trial) -> None:
     done = trial.cluster.use("status", at=ROUTES[trial.at][1])
     expect(done.returncode == 1 and "client certificate" in done.stderr, "the certificate is not named", done)
@@ -167,6 +189,7 @@ DRILLS = [
     Drill(agent_command, ("path",), is_quick=True, is_only_ours=True),
     Drill(ssh_servers, ("ssh",), is_quick=True),
     Drill(quiet_screen, (*USUAL, "ssh")),
+    Drill(denied_probes, ("client",), is_quick=True),
     Drill(no_client_certificate, ("https",), is_quick=True),
     Drill(other_datacenter, is_federated=True),
 ]

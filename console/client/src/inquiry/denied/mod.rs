@@ -38,6 +38,8 @@ const LINES_MAX: usize = 10_000;
 const SELF_TEST_LIMIT: Duration = Duration::from_secs(15);
 /// The most distinct requests in the details of a row.
 const DETAILS_MAX: usize = 20;
+/// The endpoints that screens and doctor read unasked, whatever the token may do.
+const EXAMINED_PREFIXES: [&str; 3] = ["GET /v1/acl/", "GET /v1/agent/", "GET /v1/operator/"];
 
 /// The refusals that were found, and the notes on those that may be missing.
 #[derive(Default)]
@@ -46,6 +48,8 @@ struct Findings {
     gaps: Vec<String>,
     /// The accessor of the console's own token.
     own: Option<String>,
+    /// The refusals in logs that may be those of a console, and are not listed.
+    probes: Vec<Refusal>,
 }
 
 pub(super) async fn ask(client: &Client) -> Result<Answer, InquiryError> {
@@ -75,8 +79,11 @@ pub(super) async fn ask(client: &Client) -> Result<Answer, InquiryError> {
         count if has_kept => (Mark::Warning, t!("refusals in the last 15 minutes: {count}", count)),
         count => (Mark::Warning, t!("refusals: {count}", count)),
     };
+    let has_doubtful = findings.probes.iter().any(|probe| !findings.is_own_token(&probe.caller));
+    let doubt =
+        has_doubtful.then(|| (Mark::Quiet, t!("requests that may be a console's own are not listed").to_owned()));
     let gaps = findings.gaps.into_iter().map(|text| (Mark::Unknown, text));
-    Ok(Answer { summary: std::iter::once(verdict).chain(gaps).collect(), titles, rows })
+    Ok(Answer { summary: std::iter::once(verdict).chain(gaps).chain(doubt).collect(), titles, rows })
 }
 
 impl Findings {
@@ -100,6 +107,9 @@ impl Findings {
                 Ok(test) => self.add_self_test(&test),
                 Err(cause) => self.gaps.push(t!("{name} was not read: {cause}", name, cause)),
             }
+        }
+        if let Some(agent) = members.iter().find(|member| member.name == here.node) {
+            self.drop_calls_of_probes(agent);
         }
         match client.get(conditions::PATH).json::<Conditions>().await {
             Ok(all) => self.add_conditions(&all),
@@ -127,18 +137,35 @@ impl Findings {
     /// Adds the refusal in a line of a log, unless it may be that of a console's poll or of its probe without a token.
     /// If a program repeats the same request, a condition has it.
     fn add_line(&mut self, node: &str, line: &str, age_ms: u64) {
-        let is_own_token = |id: &String| id == ANONYMOUS || Some(id) == self.own.as_ref();
-        let is_own =
-            |it: &Refusal| matches!(&it.caller, Caller::Accessor(id) if is_own_token(id)) && is_own_request(line);
-        let refusal = Refusal::of_log_line(node, line, age_ms).filter(|it| !is_own(it));
-        self.refusals.extend(refusal);
+        let Some(refusal) = Refusal::of_log_line(node, line, age_ms) else { return };
+        let is_probe = match &refusal.caller {
+            caller if self.is_own_token(caller) => {
+                is_own_request(line) || EXAMINED_PREFIXES.iter().any(|prefix| refusal.request.starts_with(prefix))
+            }
+            Caller::Accessor(id) => id == ANONYMOUS && is_own_request(line),
+            Caller::Unnamed => is_own_request(line),
+            Caller::UnknownToken => false,
+        };
+        if is_probe { &mut self.probes } else { &mut self.refusals }.push(refusal);
+    }
+
+    fn is_own_token(&self, caller: &Caller) -> bool {
+        matches!(caller, Caller::Accessor(id) if Some(id) == self.own.as_ref())
+    }
+
+    /// Drops the calls with which a client agent has passed the probes on to the servers. A program that lacks the same
+    /// permission at that agent has its own line in the agent's log.
+    fn drop_calls_of_probes(&mut self, agent: &AgentMember) {
+        let probes: Vec<&Refusal> = self.probes.iter().filter(|probe| probe.node == agent.name).collect();
+        let is_from_agent = |call: &Refusal| call.is_call() && call.address == agent.addr;
+        self.refusals.retain(|it| !(is_from_agent(it) && probes.iter().any(|probe| probe.may_have_caused(it))));
     }
 
     async fn listen(&mut self, client: &Client) -> Result<(), Error> {
         let follow = async {
             let mut answer = client.get("/v1/agent/monitor").query("loglevel", "error").streaming().send().await?;
             let mut lines = LineSplitter::default();
-            while self.refusals.len() < LINES_MAX
+            while self.refusals.len() + self.probes.len() < LINES_MAX
                 && let Some(chunk) = answer.chunk().await?
             {
                 lines.feed(&chunk, |line| self.add_line("", line, 0));

@@ -79,6 +79,11 @@ impl Refusal {
         self.request.starts_with(RPC_METHOD)
     }
 
+    /// Whether a call that a server has refused may be the one that a client agent has made for this request.
+    pub(super) fn may_have_caused(&self, call: &Self) -> bool {
+        self.permission == call.permission && (call.caller == Caller::Unnamed || call.caller == self.caller)
+    }
+
     fn of_error(node: &str, request: String, address: &str, error: &str, age_ms: u64) -> Self {
         let accessor = error.split_once("AccessorID '").and_then(|(_, rest)| rest.split_once('\''));
         let caller = match accessor {
