@@ -3,6 +3,10 @@
 use std::io;
 
 use shared_files::{Access, IfExists};
+use shared_i18n::t;
+
+/// An editor that ends sooner has probably passed the file on to a window.
+const SESSION_US_MIN: u64 = 1_000_000;
 
 /// Why nothing was edited.
 #[derive(Debug, thiserror::Error)]
@@ -31,9 +35,7 @@ pub(crate) fn edit(name: &str, text: &str) -> Result<Option<String>, EditError> 
     let directory = shared_files::temporary_directory("console-").map_err(EditError::Create)?;
     let path = directory.path().join(file_name(name));
     shared_files::write(&path, Access::Owner, IfExists::Fail, text).map_err(EditError::Write)?;
-    let editor =
-        ["VISUAL", "EDITOR"].iter().find_map(|name| std::env::var(name).ok().filter(|value| !value.is_empty()));
-    let editor = editor.unwrap_or_else(|| console_platform::EDITOR_DEFAULT.to_owned());
+    let (_, editor) = configured();
     match console_platform::run_editor(&editor, &path).map_err(EditError::Start)? {
         0 => {}
         127 => return Err(EditError::NoEditor(editor)),
@@ -43,6 +45,19 @@ pub(crate) fn edit(name: &str, text: &str) -> Result<Option<String>, EditError> 
     let bytes = std::fs::read(&path).map_err(EditError::Read)?;
     let edited = String::from_utf8(bytes).map_err(|_| EditError::NotUtf8)?;
     Ok(Some(edited).filter(|edited| edited != text))
+}
+
+/// Returns advice if an editor that has changed nothing ran too briefly for anybody to use it.
+pub(crate) fn advice(ran_us: u64) -> Option<String> {
+    let (variable, _) = configured();
+    let text = t!("nothing was changed: the editor returned at once; add --wait to {variable}", variable);
+    (ran_us < SESSION_US_MIN).then_some(text)
+}
+
+/// The variable that names the editor, and its command.
+fn configured() -> (&'static str, String) {
+    let read = |name| Some((name, std::env::var(name).ok().filter(|value| !value.is_empty())?));
+    read("VISUAL").or_else(|| read("EDITOR")).unwrap_or_else(|| ("EDITOR", console_platform::EDITOR_DEFAULT.to_owned()))
 }
 
 /// Replaces what is special in a file name, and limits its length.

@@ -592,8 +592,14 @@ impl Console<'_> {
     }
 
     fn edit(&mut self, name: &str, text: &str) -> Result<()> {
+        let began = clock::now();
         let result = self.lend_terminal(|_| editor::edit(name, text))?.map_err(|error| error.to_string());
-        self.handle(Msg::Edited { at: clock::now(), result })?;
+        let at = clock::now();
+        let advice = editor::advice(at.micros_since(began)).filter(|_| result == Ok(None));
+        self.handle(Msg::Edited { at, result })?;
+        if let Some(text) = advice {
+            self.handle(Msg::Unbound { text })?;
+        }
         self.resize()
     }
 

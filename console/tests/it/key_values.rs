@@ -1,5 +1,6 @@
-//! The Keys screen with a real editor, in the demo.
+//! The Keys screen with a real editor.
 
+use crate::dev_agent::{DevAgent, TOKEN};
 use crate::pseudo_terminal::Launch;
 
 #[test]
@@ -32,4 +33,18 @@ fn key_is_created_with_an_editor_in_the_demo() {
     console.wait_for_text("11 bytes");
     console.press("q");
     assert_eq!(console.wait_for_exit(), 0);
+}
+
+#[test]
+fn an_editor_that_returns_at_once_is_told_to_wait() {
+    let agent = DevAgent::start("");
+    agent.put("kv/motd", "hello");
+    let environment = &[("CONSUL_HTTP_TOKEN", TOKEN), ("VISUAL", "/bin/true")];
+    let directory = agent.directory.path();
+    let console = Launch { arguments: &["--addr", &agent.address], environment, star_width: 1, directory }.run();
+    console.wait_for_text("voter");
+    console.press("8");
+    console.wait_for_text("hello");
+    console.press("e");
+    console.wait_for_text("add --wait to VISUAL");
 }

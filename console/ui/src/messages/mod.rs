@@ -99,7 +99,7 @@ pub enum Msg {
     Answered { id: u64, at: WallTime, took_us: u64, response: Response },
     /// The configuration file is not used, because it has the error that `text` describes.
     ConfigurationFault { at: WallTime, text: String },
-    /// A key without an action here was pressed. The text says where it works.
+    /// A key has had no effect. The text says why, or where it works.
     Unbound { text: String },
     /// Result of [`Effect::Demo`], and the faults that are now injected into demo nodes.
     DemoDone {
