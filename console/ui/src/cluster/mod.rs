@@ -184,6 +184,12 @@ impl Cluster {
         self.agent().is_some_and(|agent| matches!(agent.connection, ConnectionState::Live { .. }))
     }
 
+    /// Whether the agent in use answers, but has no contact with a leader that the other servers have or may have. Its
+    /// catalog then lacks their changes.
+    pub fn is_stale(&self) -> bool {
+        self.is_live() && self.raft.is_view_partial()
+    }
+
     /// Whether at least one snapshot was received, however old.
     pub fn has_data(&self) -> bool {
         self.members.known || self.raft.peers_known

@@ -136,6 +136,7 @@ fn right(scene: Scene<'_>) -> Vec<Piece<'static>> {
             (Mark::Failed, t!("lost {age}", age = age(agent.lost_at)))
         }
         ConnectionState::Connecting { .. } => (Mark::Candidate, t!("connecting").to_owned()),
+        ConnectionState::Live { .. } if model.cluster.is_stale() => (Mark::Warning, t!("stale").to_owned()),
         ConnectionState::Live { .. } => (Mark::Good, t!("live {age}", age = age(agent.last_contact))),
         ConnectionState::Lost { .. } => (Mark::Failed, t!("lost {age}", age = age(agent.lost_at))),
     };

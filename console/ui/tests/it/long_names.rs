@@ -53,3 +53,22 @@ fn the_narrow_footer_keeps_the_key_to_leave() {
         assert!(screen.contains("L leave"), "{screen}");
     }
 }
+
+#[test]
+fn the_cause_of_an_election_is_legible_at_every_width() {
+    let leader = "ip-10-0-17-101.eu-west-1.compute.internal";
+    for (cause, gist) in [
+        (format!("the process of {leader} is gone: its connection closed and a new one was refused"), "leader died"),
+        (format!("leader {leader} left"), "leader left"),
+        (format!("{leader} handed its leadership over"), "handover"),
+        ("no heartbeat within the election timeout".to_owned(), "no heartbeat"),
+    ] {
+        let mut scenario = fixture::healthy();
+        scenario.start_election(600_000, "srv-2", 99, 2, 3, &cause);
+        scenario.press("3 tab");
+        for width in [80, 100, 120, 160] {
+            let screen = scenario.screen(width, 35);
+            assert!(screen.lines().any(|line| line.contains(" 99 ") && line.contains(gist)), "{screen}");
+        }
+    }
+}

@@ -128,6 +128,21 @@ fn cut_off_follower_in_use_does_not_take_the_leader_with_it() {
 }
 
 #[test]
+fn the_header_is_stale_while_the_agent_in_use_is_cut_off() {
+    for connected in [1, 3] {
+        let mut scenario = cluster(connected, 2);
+        scenario.polled(1_100, Polled::Services([("web".to_owned(), Vec::new())].into()));
+        scenario.press("4");
+        assert_shows(&mut scenario, &["● live"]);
+        cut_off(&mut scenario, 10_000);
+        assert_shows(&mut scenario, &["▲ stale", "services outdated: the agent has no leader"]);
+        assert_hides(&mut scenario, &["● live"]);
+        heal(&mut scenario, 30_000);
+        assert_hides(&mut scenario, &["stale", "outdated"]);
+    }
+}
+
+#[test]
 fn deposed_leader_in_use_is_cut_off_from_the_new_one() {
     let mut scenario = cluster(3, 0);
     let deposed = RaftState { confirmed: false, ..raft_state(3, Role::Leader, 41, Some(0), Some(ELECTED)) };

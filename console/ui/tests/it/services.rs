@@ -359,3 +359,15 @@ fn ten_thousand_services_are_counted_from_one_response() {
     scenario.press("G");
     assert_shows(&mut scenario, &["svc-09999", "Instances of svc-09999"]);
 }
+
+#[test]
+fn a_small_terminal_gives_the_instances_the_lines_that_the_services_do_not_need() {
+    for (keys, rows) in [("4 / w e b enter", 6), ("4 j", 5), ("4 j enter", 6)] {
+        let mut scenario = fixture::catalog();
+        scenario.press(keys);
+        let instance = |n| entry(&format!("host-{n}"), "172.20.20.31", &format!("web-{n}"), 8080, &[], &[]);
+        scenario.polled(590_200, instances("web", (0..30).map(instance).collect()));
+        let screen = scenario.screen(80, 24);
+        assert!(screen.matches(":8080").count() >= rows, "{keys}\n{screen}");
+    }
+}

@@ -94,6 +94,10 @@ pub fn stepped_down(term: u64, leader: &str, cause: &str) -> String {
     t!("{leader} stepped down in term {term}: {cause}", leader, term, cause = self::cause(cause))
 }
 
+const NO_HEARTBEAT: &str = "no heartbeat within the election timeout";
+const HANDED_OVER: &str = "{it} handed its leadership over";
+const PROCESS_GONE: &str = "the process of {it} is gone: its connection closed and a new one was refused";
+
 /// Translates a cause that an agent has reported. Unknown ones stay as they are.
 pub fn cause(text: &str) -> String {
     const KNOWN: [&str; 7] = [
@@ -101,16 +105,33 @@ pub fn cause(text: &str) -> String {
         "it is silent",
         "the cluster is formed",
         "the only voter",
-        "no heartbeat within the election timeout",
-        "{it} handed its leadership over",
-        "the process of {it} is gone: its connection closed and a new one was refused",
+        NO_HEARTBEAT,
+        HANDED_OVER,
+        PROCESS_GONE,
     ];
-    let translated = |known: &'static str| {
-        let (before, after) = known.split_once("{it}").unwrap_or((known, ""));
-        let it = text.strip_prefix(before)?.strip_suffix(after).filter(|it| it.is_empty() == (before == known))?;
-        Some(fill(translate(known), &[("it", &it)]))
-    };
+    let translated = |known: &'static str| Some(fill(translate(known), &[("it", &argument(known, text)?)]));
     KNOWN.into_iter().find_map(translated).unwrap_or_else(|| text.to_owned())
+}
+
+/// A cause for a narrow column. The name of the node comes last, where a cut loses least.
+pub fn brief_cause(text: &str) -> String {
+    let forms = [
+        (PROCESS_GONE, t!("leader died: {it}")),
+        (t!("leader {leader} died"), t!("leader died: {it}")),
+        (t!("leader {leader} failed"), t!("leader failed: {it}")),
+        (t!("leader {leader} left"), t!("leader left: {it}")),
+        (HANDED_OVER, t!("handover: {it}")),
+        (NO_HEARTBEAT, t!("no heartbeat")),
+    ];
+    let shortened = |(long, brief): (&str, &str)| Some(fill(brief, &[("it", &argument(long, text)?)]));
+    forms.into_iter().find_map(shortened).unwrap_or_else(|| cause(text))
+}
+
+/// The part of a text that stands for the placeholder of a template, if the text is of that form.
+fn argument<'a>(template: &str, text: &'a str) -> Option<&'a str> {
+    let Some((before, rest)) = template.split_once('{') else { return (text == template).then_some("") };
+    let (_, after) = rest.split_once('}')?;
+    text.strip_prefix(before)?.strip_suffix(after).filter(|it| !it.is_empty())
 }
 
 /// One line about an event.

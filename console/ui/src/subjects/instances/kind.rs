@@ -108,7 +108,7 @@ pub static INSTANCES: ObjectKind = ObjectKind {
             _ => layout::services_body(model).saturating_sub(layout::stacked_height(model)),
         },
         // The lines that hold no rows: filter line, borders, header and the details of the selected instance.
-        overhead: |_, height| 4 + layout::instance_lines(height.saturating_sub(1)),
+        overhead: |model, height| 4 + layout::instance_lines(model, height.saturating_sub(1)),
         has_filter_line: true,
         selection_mode: |model| if model.focused() == &INSTANCES { SelectionMode::Pinned } else { SelectionMode::Free },
         ..PaneSpec::DEFAULT

@@ -76,7 +76,7 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         };
         return placeholder::draw(scene, inner, &text, buf);
     }
-    let lines = layout::instance_lines(area.height);
+    let lines = layout::instance_lines(model, area.height);
     // The details follow a short list after a blank line.
     let needed = u16::try_from(instances.shown() + 2).unwrap_or(u16::MAX);
     let body = Rect { height: inner.height.saturating_sub(lines).min(needed), ..inner };

@@ -36,7 +36,7 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         list(scene, Rect { width, ..rest }, buf);
         instances::view::draw(scene, Rect { x: rest.x + width, width: rest.width - width, ..rest }, buf);
     } else {
-        let height = layout::services_height(rest.height, scene.model.cluster.services.count()).min(rest.height);
+        let height = layout::stacked_height(scene.model).min(rest.height);
         list(scene, Rect { height, ..rest }, buf);
         instances::view::draw(scene, Rect { y: rest.y + height, height: rest.height - height, ..rest }, buf);
     }
@@ -76,12 +76,15 @@ fn outdated(scene: Scene<'_>) -> Vec<Piece<'static>> {
     let refusal = |source: &Source| model.cluster.poll_errors.get(source);
     let words: Vec<&str> =
         drawn.iter().filter(|(source, _, known)| *known && refusal(source).is_some()).map(|it| it.1).collect();
-    if words.is_empty() || !model.cluster.is_live() {
+    let text = if model.cluster.is_stale() && model.cluster.services.known {
+        t!("{data} outdated: {why}", data = t!("services"), why = t!("the agent has no leader"))
+    } else if model.cluster.is_live() && !words.is_empty() {
+        let is_forbidden = drawn.iter().any(|(source, ..)| refusal(source) == Some(&PollError::Forbidden));
+        let why = if is_forbidden { "403" } else { t!("no answer") };
+        t!("{data} outdated: {why}", data = words.join(", "), why)
+    } else {
         return Vec::new();
-    }
-    let is_forbidden = drawn.iter().any(|(source, ..)| refusal(source) == Some(&PollError::Forbidden));
-    let why = if is_forbidden { "403" } else { t!("no answer") };
-    let text = t!("{data} outdated: {why}", data = words.join(", "), why);
+    };
     vec![piece(format!("{} {text}   ", theme.glyph(Mark::Warning)), theme.mark(Mark::Warning))]
 }
 
