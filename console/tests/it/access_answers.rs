@@ -10,13 +10,14 @@ use agent_login::testing::Issuer;
 use agent_simulator::simulate;
 use console_client::base::settings::Contexts;
 use console_client::inquiry;
+use console_ui::messages::answer::Subject;
 use proptest::prelude::*;
 use proptest::sample::select;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
 use serde_json::{Value, json};
 use shared_client::{Client, Settings};
-use shared_cluster::inquiry::{Question, Subject};
+use shared_cluster::inquiry::Question;
 use shared_cluster::mark::Mark;
 
 use crate::dev_agent::TOKEN as ROOT;

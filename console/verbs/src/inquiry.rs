@@ -8,9 +8,10 @@ use console_client::session::headless::Target;
 use console_config::configuration::Configuration;
 use console_config::options::Options;
 use console_platform::executor::Executor;
+use console_ui::messages::answer::{Answer, AnswerRow, Subject};
 use serde_json::{Value, json};
 use shared_client::Client;
-use shared_cluster::inquiry::{Answer, AnswerRow, Question, Subject};
+use shared_cluster::inquiry::Question;
 use shared_cluster::mark::Mark;
 use shared_text::format;
 

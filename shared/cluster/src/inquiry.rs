@@ -1,9 +1,7 @@
-//! The questions that an operator can ask about a cluster, and the form that all answers share: a summary and a list.
+//! The questions that an operator can ask about a cluster.
 
 use serde::{Deserialize, Serialize};
 use shared_i18n::t;
-
-use crate::mark::Mark;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Question {
@@ -63,39 +61,4 @@ impl Question {
             Self::Denied => "",
         }
     }
-}
-
-/// The answer to a question. It can contain parts of values, so it must not be recorded.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Answer {
-    /// The first line is the verdict. It has [`Mark::Good`] if something was found, or if nothing differs or
-    /// was refused.
-    pub summary: Vec<(Mark, String)>,
-    pub titles: [String; 3],
-    pub rows: Vec<AnswerRow>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AnswerRow {
-    pub mark: Mark,
-    pub cells: [String; 3],
-    pub subject: Subject,
-    /// Labels and texts. A text without a label continues the one before it.
-    pub details: Vec<(String, String)>,
-}
-
-/// The object that a row links to.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Subject {
-    #[default]
-    None,
-    /// A token, by its accessor.
-    Token(String),
-    Key(String),
-    Node(String),
-    Instance {
-        service: String,
-        node: String,
-        id: String,
-    },
 }

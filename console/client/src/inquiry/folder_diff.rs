@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use console_ui::messages::answer::{Answer, AnswerRow, Subject};
 use console_ui::messages::backup::Entry;
 use shared_client::{Client, Settings};
-use shared_cluster::inquiry::{Answer, AnswerRow, Question, Subject};
+use shared_cluster::inquiry::Question;
 use shared_cluster::mark::Mark;
 use shared_cluster::service_impact::Visibility;
 use shared_i18n::t;

@@ -18,10 +18,11 @@ mod who_may;
 
 use std::time::Duration;
 
+use console_ui::messages::answer::Answer;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, TryFutureExt};
 use shared_client::Client;
-use shared_cluster::inquiry::{Answer, Question};
+use shared_cluster::inquiry::Question;
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
 use shared_text::format;

@@ -1,7 +1,8 @@
 //! Finds a text in the values below a folder. The case of ASCII letters counts only if the text has a capital.
 
+use console_ui::messages::answer::{Answer, AnswerRow, Subject};
 use shared_client::Client;
-use shared_cluster::inquiry::{Answer, AnswerRow, Question, Subject};
+use shared_cluster::inquiry::Question;
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
 

@@ -1,12 +1,12 @@
 //! Lists the tokens that have a permission, and the logins that can get it, each with the deciding rule.
 
 use console_platform::clock;
+use console_ui::messages::answer::{Answer, AnswerRow, Subject};
 use shared_acl::{DefaultPolicy, Permission};
 use shared_api::acl::Token;
 use shared_api::login::BindingRule;
 use shared_client::{Client, Error};
 use shared_cluster::dependents::{ANONYMOUS, token_label};
-use shared_cluster::inquiry::{Answer, AnswerRow, Subject};
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
 use shared_time::WallTime;

@@ -3,12 +3,12 @@
 use console_platform::clock;
 use console_ui::cluster::keys::NAMES_MAX;
 use console_ui::messages::Msg;
+use console_ui::messages::answer::Answer;
 use console_ui::messages::field::Field;
 use console_ui::messages::lookup::Lookup;
 use console_ui::model::kind::ObjectKind;
 use shared_client::{Client, Error, Settings};
 use shared_cluster::datacenter::Datacenter;
-use shared_cluster::inquiry::Answer;
 use shared_cluster::mark::Mark;
 use shared_text::format;
 

@@ -1,8 +1,9 @@
 //! The last question and its answer. Never part of the history or of a recording: both may have parts of values.
 
-use shared_cluster::inquiry::{Answer, AnswerRow, Question};
+use shared_cluster::inquiry::Question;
 use shared_time::WallTime;
 
+use crate::messages::answer::{Answer, AnswerRow};
 use crate::messages::lookup::Lookup;
 use crate::table::table_state::TableState;
 

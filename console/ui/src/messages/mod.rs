@@ -6,6 +6,7 @@
 //! its arrival time (`at`), because `update` reads no clock.
 
 mod action;
+pub mod answer;
 pub mod backup;
 pub mod change_request;
 pub mod changes;
@@ -36,11 +37,11 @@ pub mod user_command;
 mod watch;
 
 use serde::{Deserialize, Serialize};
-use shared_cluster::inquiry::Answer;
 use shared_diagnosis::Finding;
 use shared_events::Event;
 use shared_time::WallTime;
 
+use self::answer::Answer;
 use self::change_request::{ProbedPort, Response};
 use self::connection::{AgentId, ConnectionError, ConnectionState, Route};
 use self::field::Field;

@@ -1,10 +1,10 @@
 //! Requests the lookups: data that only the open overlay or answer shows, and that are therefore not polled.
 
-use shared_cluster::inquiry::Answer;
 use shared_time::WallTime;
 
 use crate::keymap::commands;
 use crate::messages::Effect;
+use crate::messages::answer::Answer;
 use crate::messages::field::Field;
 use crate::messages::lookup::Lookup;
 use crate::model::Model;

@@ -2,6 +2,7 @@
 
 use console_fixture as fixture;
 use console_fixture::Scenario;
+use console_ui::messages::answer::{Answer, AnswerRow, Subject};
 use console_ui::messages::lookup::Lookup;
 use console_ui::messages::polled::Polled;
 use console_ui::messages::{Action, Effect, KindId, Msg};
@@ -13,7 +14,6 @@ use console_ui::subjects::members::kind::MEMBERS;
 use serde_json::json;
 use shared_api::health::HealthCheck;
 use shared_api::kv::KvPair;
-use shared_cluster::inquiry::{Answer, AnswerRow, Subject};
 use shared_cluster::mark::Mark;
 
 #[track_caller]

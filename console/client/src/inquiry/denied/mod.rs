@@ -8,6 +8,7 @@ mod refusal;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use console_ui::messages::answer::{Answer, AnswerRow, Subject};
 use futures_util::future::join_all;
 use shared_api::acl::Token;
 use shared_api::address;
@@ -16,7 +17,6 @@ use shared_api::conditions::{self, Conditions};
 use shared_api::self_test::{self, SelfTest};
 use shared_client::{Client, Error};
 use shared_cluster::dependents::{ANONYMOUS, token_label};
-use shared_cluster::inquiry::{Answer, AnswerRow, Subject};
 use shared_cluster::mark::Mark;
 use shared_events::consul_server::ServerTags;
 use shared_i18n::t;

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use console_ui::messages::answer::{AnswerRow, Subject};
 use hickory_proto::op::{Message, ResponseCode};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use shared_api::health::{HealthCheck, ServiceEntry};
-use shared_cluster::inquiry::{AnswerRow, Subject};
 use shared_cluster::mark::Mark;
 use shared_cluster::wording;
 use shared_i18n::t;

@@ -7,6 +7,7 @@ mod query;
 use std::io;
 use std::net::SocketAddr;
 
+use console_ui::messages::answer::{Answer, AnswerRow, Subject};
 use hickory_proto::op::{Message, ResponseCode};
 use hickory_proto::rr::{Record, RecordType};
 use serde::Deserialize;
@@ -19,7 +20,6 @@ use shared_api::health::ServiceEntry;
 use shared_api::query::TOKEN;
 use shared_client::{Client, Error, Request};
 use shared_cluster::debug_config::DebugConfig;
-use shared_cluster::inquiry::{Answer, AnswerRow, Subject};
 use shared_cluster::mark::Mark;
 use shared_cluster::wording::names;
 use shared_i18n::t;

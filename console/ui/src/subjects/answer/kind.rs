@@ -2,13 +2,14 @@
 
 use std::borrow::Cow;
 
-use shared_cluster::inquiry::{AnswerRow, Question, Subject};
+use shared_cluster::inquiry::Question;
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
 use shared_lists::value::Value;
 
 use super::view;
 use crate::cluster::inquiry::Inquiry;
+use crate::messages::answer::{AnswerRow, Subject};
 use crate::messages::field::Field;
 use crate::messages::object::ObjectRef;
 use crate::messages::{KindId, Screen};
