@@ -4,8 +4,10 @@
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use shared_i18n::t;
+use shared_text::format;
 
 use crate::keymap::commands::{self, Command};
+use crate::model::actions::dialog_view::padded;
 use crate::model::scene::Scene;
 use crate::panes::popup::{Popup, WIDTH_MAX};
 use crate::text::text_width;
@@ -15,6 +17,9 @@ use crate::widget::{Piece, piece, text_field};
 /// Lines other than commands: borders, input, shell command and the blank lines around them.
 const OTHER_LINES: u16 = 8;
 const ROWS_MAX: usize = 16;
+const KEY_WIDTH: usize = 5;
+/// The columns that long names leave to the descriptions.
+const HELP_WIDTH_MIN: usize = 20;
 
 pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let theme = scene.theme;
@@ -29,8 +34,7 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let mut input = vec![piece(":", theme.part(Part::Key))];
     input.extend(text_field::pieces(theme, Part::Text, &palette.text, Some(palette.cursor), width.saturating_sub(1)));
     let mut lines = vec![input, Vec::new()];
-    lines
-        .extend(commands.iter().enumerate().skip(top).take(page).map(|(row, it)| command(scene, it, row == at, width)));
+    lines.extend(rows(scene, &commands[top..commands.len().min(top + page)], at - top, width));
     if commands.is_empty() {
         lines.push(vec![piece(t!("  no command matches"), faint)]);
     }
@@ -48,25 +52,34 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     Popup { title, lines: &lines, footer: &[], hint: &count }.draw(scene, area, buf);
 }
 
-fn command(scene: Scene<'_>, command: &Command, is_selected: bool, width: usize) -> Vec<Piece<'static>> {
+/// The visible commands. Neighbours with one description, such as the completions of an argument, show it once.
+fn rows(scene: Scene<'_>, commands: &[Command], selected: usize, width: usize) -> Vec<Vec<Piece<'static>>> {
     let theme = scene.theme;
-    let columns = |text: &str, width: usize| {
-        let text = text_width::fit(text, width, scene.ellipsis()).into_owned();
-        let blanks = width.saturating_sub(text_width::of(&text));
-        format!("{text}{}", " ".repeat(blanks))
+    let names: Vec<String> = commands.iter().map(|command| format::clean(&command.usage()).into_owned()).collect();
+    let text_room = width.saturating_sub(KEY_WIDTH + 4);
+    // Only a completed argument widens the column, so that it stays in place among plain commands.
+    let completed = commands.iter().zip(&names).filter(|(command, _)| command.argument.is_some());
+    let longest = completed.map(|(_, name)| text_width::of(name) + 1).max().unwrap_or(0);
+    let name_width = longest.min(text_room.saturating_sub(HELP_WIDTH_MIN)).max(width / 3);
+    let help_width = text_room.saturating_sub(name_width);
+    let row = |(at, command): (usize, &Command)| {
+        let name = text_width::fit_among(&names[at], names.iter().map(String::as_str), name_width, scene.ellipsis());
+        let is_repeated = commands[..at].last().is_some_and(|above| above.help == command.help);
+        let help = text_width::fit(if is_repeated { "" } else { &command.help }, help_width, scene.ellipsis());
+        let key = text_width::fit(&command.key, KEY_WIDTH, scene.ellipsis());
+        let pointer = if at == selected { theme.lines().pointer } else { " " };
+        let mut pieces = vec![
+            piece(format!("{pointer} "), theme.part(Part::Text)),
+            piece(padded(&name, name_width), theme.part(Part::Strong)),
+            piece(format!(" {} ", padded(&help, help_width)), theme.part(Part::Text)),
+            piece(padded(&key, KEY_WIDTH), theme.part(Part::Key)),
+        ];
+        if at == selected {
+            for (_, style) in &mut pieces {
+                *style = style.patch(theme.selected_row(style.fg.unwrap_or_default()));
+            }
+        }
+        pieces
     };
-    let name_width = width / 3;
-    let key_width = 5;
-    let help_width = width.saturating_sub(name_width + key_width + 4);
-    let pointer = if is_selected { theme.lines().pointer } else { " " };
-    let mut pieces = vec![
-        piece(format!("{pointer} "), theme.part(Part::Text)),
-        piece(columns(&command.usage(), name_width), theme.part(Part::Strong)),
-        piece(format!(" {} ", columns(&command.help, help_width)), theme.part(Part::Text)),
-        piece(columns(&command.key, key_width), theme.part(Part::Key)),
-    ];
-    if is_selected {
-        pieces.iter_mut().for_each(|(_, style)| *style = style.patch(theme.selected_row(style.fg.unwrap_or_default())));
-    }
-    pieces
+    commands.iter().enumerate().map(row).collect()
 }

@@ -257,3 +257,18 @@ fn contexts_are_opened_by_name() {
     assert_shows(&mut scenario, &["context lab", "context prod"]);
     assert_eq!(scenario.press("enter"), [Effect::OpenContext("lab".to_owned())]);
 }
+
+#[test]
+fn completions_keep_what_tells_them_apart_and_share_one_description() {
+    for width in [60, 80, 120] {
+        let mut scenario = fixture::three();
+        scenario.type_text(":goto prod");
+        scenario.screen(width, 24);
+        let key =
+            |at| Field::new("", format!("teams/production/checkout/frontend/replica-{at:02}/settings/current.json"));
+        scenario.send(Msg::LookedUp { lookup: Lookup::Keys, details: (0..12).map(key).collect() });
+        let screen = scenario.screen(width, 24);
+        assert!((0..12).all(|at| screen.contains(&format!("{at:02}"))), "{screen}");
+        assert_eq!(screen.matches("select a node").count(), 1, "{screen}");
+    }
+}
