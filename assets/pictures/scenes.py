@@ -155,6 +155,14 @@ def tokens(cluster: Shop) -> str:
         return terminal.picture("Rotate", "shop-deploy")
 
 
+def search(cluster: Shop) -> str:
+    with connected(cluster, 32) as terminal:
+        terminal.run("search payments")
+        terminal.shows("mention in")
+        terminal.press("*", "X")
+        return terminal.picture("To delete: keys", "payments-api loses", "U restores only the keys")
+
+
 def scripts(cluster: Shop) -> str:
     with cluster.shell(40) as terminal:
         terminal.enter('console get services --filter status!=passing; echo "exit code $?"')
@@ -237,6 +245,6 @@ SCENES: dict[str, Callable[[Shop], str]] = {
     scene.__name__.replace("_", "-"): scene
     for scene in (
         *(overview, attach, failing_check, drain, log, edit_key, key_history, backup, changes, who_may, tokens),
-        *(apply, scripts, remove_server, restart, doctor, election, replay, recovery, console),
+        *(search, apply, scripts, remove_server, restart, doctor, election, replay, recovery, console),
     )
 }

@@ -64,7 +64,7 @@ impl Current {
         for kind in kinds {
             let failed = |cause| Error::of_read(kind, cause);
             let mut is_filtered = false;
-            if let Some(object) = object_type(kind) {
+            if let Some(object) = kind.object_type() {
                 let listed = list_with_rules(client, object).await.map_err(failed)?;
                 is_filtered = listed.is_filtered;
                 current.add(kind, &listed.objects).map_err(|cause| Error::Response { kind, cause })?;
@@ -188,17 +188,6 @@ fn is_nameless(fields: &Value) -> bool {
     document::text(fields, "Name").is_empty() && document::text(&fields["Template"], "Type").is_empty()
 }
 
-/// The object type of a kind, or `None` for keys.
-pub(crate) fn object_type(kind: Kind) -> Option<ObjectType> {
-    match kind {
-        Kind::Key => None,
-        Kind::Policy => Some(ObjectType::Policy),
-        Kind::Role => Some(ObjectType::Role),
-        Kind::BindingRule => Some(ObjectType::BindingRule),
-        Kind::PreparedQuery => Some(ObjectType::Query),
-    }
-}
-
 /// Lists the objects of a type. Consul: the list of policies lacks their rules, so those are read separately.
 pub(crate) async fn list_with_rules(client: &Client, object: ObjectType) -> Result<Listed, JobError> {
     let mut listed = list(client, object).await?;
@@ -231,6 +220,6 @@ fn resource(kind: Kind) -> Option<Resource> {
     match kind {
         Kind::Key => Some(Resource::Key),
         Kind::PreparedQuery => Some(Resource::Query),
-        Kind::Policy | Kind::Role | Kind::BindingRule => None,
+        Kind::Policy | Kind::Role | Kind::BindingRule | Kind::ById(_) => None,
     }
 }

@@ -89,6 +89,7 @@ impl Declaration {
         }
         let Name { kind, text } = &step.name;
         let is_owner = |owner: &Name| match kind {
+            Kind::ById(_) => false,
             Kind::Key => owner.text == self.scope.name_in_files(&step.name),
             Kind::BindingRule => owner.text == document::text(document_of(content), "AuthMethod"),
             Kind::Policy | Kind::Role | Kind::PreparedQuery => owner.text.to_lowercase() == text.to_lowercase(),
@@ -112,7 +113,7 @@ impl Declaration {
             Kind::BindingRule => {
                 layout::logical_path(name.kind, document::text(document_of(content), "AuthMethod"), JSON)
             }
-            Kind::Role | Kind::PreparedQuery => layout::logical_path(name.kind, &name.text, JSON),
+            Kind::Role | Kind::PreparedQuery | Kind::ById(_) => layout::logical_path(name.kind, &name.text, JSON),
         };
         unread.refuse_prune(&Vec::from_iter(pruned.iter().map(|(name, content)| (*name, file_of(name, content)))))
     }
@@ -206,6 +207,7 @@ impl Declaration {
         self.files.push((name.clone(), tree.relative_path(logical).to_owned()));
         self.hashes.insert(logical.to_owned(), last_export::hash(bytes));
         let content = match name.kind {
+            Kind::ById(_) => return Err(FileError::InvalidName),
             Kind::Key if name.text.is_empty() => return Err(FileError::InvalidName),
             Kind::Key => {
                 Content::Value { bytes: bytes.clone(), flags: manifest.flags.get(&name.text).copied().unwrap_or(0) }

@@ -109,7 +109,7 @@ pub(crate) fn with_unknown_fields(kind: Kind, document: &Value, stored: &Value) 
 
 fn shape_of(kind: Kind) -> Shape {
     match kind {
-        Kind::Key => Record(&[]),
+        Kind::Key | Kind::ById(_) => Record(&[]),
         Kind::Policy => POLICY,
         Kind::Role => ROLE,
         Kind::BindingRule => BINDING_RULE,

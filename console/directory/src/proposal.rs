@@ -246,7 +246,7 @@ async fn read_dependents(client: &Client, plan: &Plan) -> BTreeMap<Name, Depende
         match step.name.kind {
             Kind::Policy => Some((step.name.clone(), AclObject::Policy(id))),
             Kind::Role => Some((step.name.clone(), AclObject::Role(id))),
-            Kind::Key | Kind::BindingRule | Kind::PreparedQuery => None,
+            Kind::Key | Kind::BindingRule | Kind::PreparedQuery | Kind::ById(_) => None,
         }
     });
     let (names, objects): (Vec<Name>, Vec<AclObject>) = changed.unzip();

@@ -59,7 +59,7 @@ impl Pattern {
             _ if kind != self.kind => return false,
             Kind::Key => Some('/'),
             Kind::BindingRule => Some(' '),
-            Kind::Policy | Kind::Role | Kind::PreparedQuery => None,
+            Kind::Policy | Kind::Role | Kind::PreparedQuery | Kind::ById(_) => None,
         };
         let name = folded(kind, name);
         let ends = name.match_indices(|letter| Some(letter) == separator).map(|(at, _)| at);
@@ -199,6 +199,7 @@ pub fn folder_name(kind: Kind) -> &'static str {
         Kind::Role => "roles",
         Kind::BindingRule => "binding-rules",
         Kind::PreparedQuery => "queries",
+        Kind::ById(object) => object.plural(),
     }
 }
 
@@ -209,6 +210,7 @@ pub fn noun(kind: Kind) -> &'static str {
         Kind::Role => "role",
         Kind::BindingRule => "binding rule",
         Kind::PreparedQuery => "query",
+        Kind::ById(object) => object.word(),
     }
 }
 

@@ -18,7 +18,7 @@ use futures_util::future::BoxFuture;
 use serde_json::Value;
 use shared_client::Client;
 
-use crate::current::{self, Current, object_type};
+use crate::current::{self, Current};
 use crate::document::InvalidField;
 use crate::scope::label;
 
@@ -47,7 +47,8 @@ impl Store for Objects<'_> {
         self.last_count.store(steps.len(), Ordering::Relaxed);
         async move {
             let Some((object, step)) = single_object(steps) else { return Keys(self.client).write(steps).await };
-            let response = self.send(object, step).await.map_err(|error| explain(error, &step.name))?;
+            let response =
+                self.send(object, step).await.map_err(|error| WriteError::of_object(error, &label(&step.name)))?;
             let stored = response.map(|fields| current::to_stored(step.name.kind, &fields)).transpose();
             let written = state_of(step, stored.map_err(|cause| WriteError::Unknown(unreadable(&cause)))?);
             if !step.is_reached(&written) {
@@ -123,7 +124,7 @@ impl<'a> Objects<'a> {
 /// transaction.
 fn single_object(steps: &[Step]) -> Option<(ObjectType, &Step)> {
     let step = steps.first()?;
-    Some((object_type(step.name.kind)?, step))
+    Some((step.name.kind.object_type()?, step))
 }
 
 fn state_of(step: &Step, stored: Option<Stored>) -> State {
@@ -132,17 +133,4 @@ fn state_of(step: &Step, stored: Option<Stored>) -> State {
 
 fn unreadable(cause: &InvalidField) -> JobError {
     JobError::Refused(format!("invalid response: {cause}"))
-}
-
-fn explain(error: write_error::WriteError, name: &Name) -> WriteError {
-    let named = JobError::Refused(format!("{}: {error}", label(name)));
-    match error {
-        // A rate limit is no fault of the object.
-        write_error::WriteError::Request(error) if matches!(error.status(), Some(429 | 503)) => error.into(),
-        write_error::WriteError::Request(error) => match error.into() {
-            WriteError::Unknown(_) => WriteError::Unknown(named),
-            WriteError::Refused(_) | WriteError::TooLarge(..) => WriteError::Refused(named),
-        },
-        _ => WriteError::Refused(named),
-    }
 }

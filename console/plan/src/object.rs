@@ -4,21 +4,27 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use shared_i18n::t;
+
+use crate::document::ObjectType;
 
 /// The objects that exist, as far as they were read.
 pub type State = BTreeMap<Name, Stored>;
 
 /// The kinds of objects in the order of their dependencies: an object may refer to those of earlier kinds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Kind {
     Key,
     Policy,
     Role,
     BindingRule,
     PreparedQuery,
+    /// An object of any type, with its ID for a name. A plan can only delete it, and no undo restores it.
+    ById(ObjectType),
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Name {
     pub kind: Kind,
     /// The object's name, which is unique within its kind.
@@ -49,7 +55,33 @@ pub struct Stored {
     pub is_locked: bool,
 }
 
+impl Kind {
+    pub fn word(self) -> &'static str {
+        self.object_type().map_or(t!("key"), ObjectType::word)
+    }
+
+    pub fn plural(self) -> &'static str {
+        self.object_type().map_or(t!("keys"), ObjectType::plural)
+    }
+
+    /// The type of the objects, or `None` for keys.
+    pub fn object_type(self) -> Option<ObjectType> {
+        match self {
+            Self::Key => None,
+            Self::Policy => Some(ObjectType::Policy),
+            Self::Role => Some(ObjectType::Role),
+            Self::BindingRule => Some(ObjectType::BindingRule),
+            Self::PreparedQuery => Some(ObjectType::Query),
+            Self::ById(object) => Some(object),
+        }
+    }
+}
+
 impl Name {
+    pub fn by_id(object: ObjectType, id: impl Into<String>) -> Self {
+        Self { kind: Kind::ById(object), text: id.into() }
+    }
+
     pub fn key(text: impl Into<String>) -> Self {
         Self { kind: Kind::Key, text: text.into() }
     }

@@ -1,6 +1,10 @@
 //! The summary of a plan's effect, which the operator reads before confirming it.
 
+use std::collections::BTreeMap;
+
 use shared_cluster::deletion::KeyLoss;
+use shared_i18n::t;
+use shared_text::format;
 
 use crate::object::{Kind, Name};
 use crate::{Action, Plan, Step};
@@ -40,4 +44,14 @@ impl Summary<'_> {
         let locked = self.locked.iter().map(|name| name.text.as_str()).collect();
         KeyLoss { count: self.changed + self.deleted, locked }.is_grave() || deletes_document
     }
+}
+
+/// Counts objects by their kinds: `keys 130, policies 2`.
+pub fn tally(kinds: impl IntoIterator<Item = Kind>) -> String {
+    let mut counts = BTreeMap::new();
+    for kind in kinds {
+        *counts.entry(kind).or_default() += 1;
+    }
+    let counts = counts.into_iter().map(|(kind, count)| format!("{} {}", kind.plural(), format::count(count)));
+    counts.collect::<Vec<_>>().join(t!(", "))
 }

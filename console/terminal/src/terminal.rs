@@ -27,9 +27,6 @@ use ratatui::{Frame, Terminal};
 use shared_files::{Access, IfExists};
 use shared_i18n::Language;
 
-/// The most bytes that are copied to the clipboard, since terminals limit the length of OSC 52.
-const COPY_BYTES_MAX: usize = 8_192;
-
 pub type Screen = Terminal<CrosstermBackend<io::Stdout>>;
 
 /// Whether the terminal is in raw mode, and must be restored.
@@ -199,9 +196,8 @@ fn restore() {
 
 /// Copies a text to the terminal's clipboard (OSC 52). Terminals that do not support it ignore it silently.
 pub fn copy(text: &str) -> io::Result<()> {
-    let end = (0..=COPY_BYTES_MAX.min(text.len())).rev().find(|index| text.is_char_boundary(*index)).unwrap_or(0);
     let mut out = io::stdout();
-    write!(out, "\x1b]52;c;{}\x07", STANDARD.encode(&text.as_bytes()[..end]))?;
+    write!(out, "\x1b]52;c;{}\x07", STANDARD.encode(text))?;
     out.flush()
 }
 

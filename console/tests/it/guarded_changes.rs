@@ -3,10 +3,13 @@
 use std::ops::ControlFlow;
 
 use agent_simulator::simulate;
+use console_client::base::settings::Contexts;
+use console_client::inquiry;
 use console_client::jobs::{self, forecast};
 use console_client::plan::job;
 use console_fixture as fixture;
 use console_fixture::{Scenario, answer, assert_hides, assert_shows, listed, t};
+use console_ui::messages::lookup::Lookup;
 use console_ui::messages::polled::Polled;
 use console_ui::messages::{Effect, Msg};
 use console_ui::model::kind::ObjectKind;
@@ -16,7 +19,7 @@ use console_ui::subjects::access::sessions::SESSIONS;
 use console_ui::subjects::access::tokens::TOKENS;
 use console_ui::update::update;
 use serde_json::{Value, json};
-use shared_client::Settings;
+use shared_client::{Client, Settings};
 
 use crate::dev_agent::{DevAgent, TOKEN};
 
@@ -110,6 +113,15 @@ impl Operator {
                 Effect::Apply { proposal, .. } => {
                     let event = runtime.block_on(job::run(&settings, &proposal, &mut |_| ControlFlow::Continue(())));
                     update(&mut self.scenario.model, Msg::Plan { at: t(NOW_MS), event });
+                }
+                Effect::Lookup { lookup, .. } => {
+                    let Lookup::Question { question, argument } = &lookup else { continue };
+                    let contexts = Contexts::default();
+                    let answer = runtime.block_on(async {
+                        let client = Client::new(&settings).expect("valid settings");
+                        inquiry::ask(&client, *question, argument, &contexts).await.expect("an answer")
+                    });
+                    update(&mut self.scenario.model, Msg::Inquired { at: t(NOW_MS), lookup, answer });
                 }
                 Effect::Reach(_) => self.scenario.reach(NOW_MS, |_| Ok(settings.address.clone())),
                 Effect::Edit { text, .. } => self.editor = text,

@@ -181,7 +181,7 @@ fn a_denial_that_is_pasted_at_consul_has_no_escapes() {
 fn a_long_argument_is_answered() {
     let agent = DevAgent::start("");
     agent.put("kv/lines", &"a\n".repeat(200_000));
-    check(&agent, &format!("search {}", "a".repeat(100_000)), 2, &["found in 0 of 1"]);
+    check(&agent, &format!("search / {}", "a".repeat(100_000)), 2, &["found in 0 of 1"]);
     check(&agent, &format!("who-may {} key:read a", ":".repeat(100_000)), 0, &["1 of 2 tokens"]);
 }
 
@@ -251,11 +251,27 @@ fn a_search_finds_values_and_shows_no_secret() {
     agent.put("kv/apple", "db.internal");
     let parts = ["2 of 2 values", r"app/settings 2 host = DB.internal\u{1b}", "app/db_password 1 (hidden"];
     check(&agent, "search app/ db.internal", 0, &parts);
-    assert!(!check(&agent, "search db.internal --json", 0, &["3 of 3"]).contains("hunter2"));
-    check(&agent, "search DB.internal", 0, &["1 of 3"]);
+    assert!(!check(&agent, "search / db.internal --json", 0, &["3 of 3"]).contains("hunter2"));
+    check(&agent, "search / DB.internal", 0, &["1 of 3"]);
     check(&agent, "search none/ db", 2, &["0 of 0"]);
     let narrow = token(&agent, "apple", r#"key "apple" { policy = "read" }"#);
     check(&agent, &format!("search app/ db --token {narrow}"), 2, &["ACLs hide rows"]);
+    assert!(!check(&agent, "search db.internal --json", 0, &["found 3: keys 3"]).contains("hunter2"));
+}
+
+#[test]
+fn a_search_names_the_kinds_that_its_token_may_not_read() {
+    simulate!();
+    let agent = DevAgent::start("");
+    agent.put("kv/apple", "");
+    agent.put("kv/other/apple", "");
+    let narrow = token(&agent, "apple", r#"key "apple" { policy = "read" }"#);
+    let all = check(&agent, "search apple", 0, &["found 4: keys 2, policies 1, tokens 1"]);
+    assert!(!all.contains("searched"), "{all}");
+    let denied = "not searched, since this token may not read them: tokens, roles, policies, binding rules, auth";
+    check(&agent, &format!("search apple --token {narrow}"), 0, &["found 1: keys 1", denied, "ACLs hide rows: keys"]);
+    check(&agent, &format!("search {narrow}"), 2, &["nothing found"]);
+    check(&agent, "search apple --token unknown", 1, &[]);
 }
 
 #[test]

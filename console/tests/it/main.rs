@@ -38,6 +38,7 @@ mod random_plans;
 mod recording;
 mod rehearsal;
 mod return_to_cluster;
+mod search;
 mod simulated_verb;
 mod tables;
 mod tasks;

@@ -10,6 +10,7 @@ use crate::dev_agent::{DevAgent, TOKEN};
 use crate::pseudo_terminal::{Console, Launch, PROGRAM, eventually};
 
 const CANCEL: &str = "[ Cancel  esc ]";
+const COPY_HINT: &str = "Y copies one for all rows";
 const KEYS: [&str; 4] = ["a", "b c", "sub/x", "sub/y"];
 const AUTOPILOT: &str =
     r#"autopilot { server_stabilization_time = "1s" last_contact_threshold = "10s" cleanup_dead_servers = false }"#;
@@ -19,7 +20,7 @@ const AUTOPILOT: &str =
 const CASES: [(&str, &[(&str, &str)]); 8] = [
     ("delete-one", &[("X", "-modify-index")]),
     ("delete-folder", &[("G", "▸sub/"), ("X", "sub/y")]),
-    ("delete-marked", &[("m", "1 marked"), ("m", "2 marked"), ("X", "&&")]),
+    ("delete-marked", &[("m", "1 marked"), ("m", "2 marked"), ("X", COPY_HINT)]),
     ("write", &[("e", "@FILE")]),
     ("create", &[("E", CANCEL), ("new", "new▏"), ("\r", "+ edited")]),
     ("export", &[("G", "▸sub/"), ("O", CANCEL), ("\x15output", "output▏")]),
@@ -73,6 +74,11 @@ fn perform(console: &Console, steps: &[(&str, &str)]) {
 #[track_caller]
 fn printed(console: &Console) -> String {
     let screen = console.contents();
+    if screen.contains(COPY_HINT) {
+        console.press("Y");
+        eventually("the copied command", || console.clipboard().is_some());
+        return console.clipboard().expect("a command");
+    }
     let (at, line) = screen.lines().enumerate().find(|(_, line)| line.contains("│ command  ")).expect(&screen);
     let column = line.split("command  ").next().expect("a part").chars().count() + "command  ".len();
     let mut lines = Vec::new();

@@ -9,6 +9,8 @@ use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant};
 
 use agent_launcher::reserve_core;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use portable_pty::{Child, CommandBuilder, MasterPty, PtySize, native_pty_system};
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -24,6 +26,8 @@ const CURSOR_POSITION_REQUEST: &[u8] = b"\x1b[6n";
 pub(crate) struct TerminalScreen {
     parser: Mutex<vt100::Parser>,
     changed: Condvar,
+    /// The text that the console has last sent to the clipboard.
+    clipboard: Mutex<Option<String>>,
 }
 
 pub(crate) struct Console {
@@ -75,7 +79,11 @@ impl Launch<'_> {
             command.env(name, value);
         }
         let modes = modes(&*pair.master);
-        let screen = Arc::new(TerminalScreen { parser: Mutex::new(emulator()), changed: Condvar::new() });
+        let screen = Arc::new(TerminalScreen {
+            parser: Mutex::new(emulator()),
+            changed: Condvar::new(),
+            clipboard: Mutex::default(),
+        });
         let keys = Arc::new(Mutex::new(pair.master.take_writer().expect("a keyboard")));
         let mut reader = pair.master.try_clone_reader().expect("a screen");
         let shared_screen = screen.clone();
@@ -89,6 +97,9 @@ impl Launch<'_> {
                     break;
                 }
                 pending.extend_from_slice(&buffer[..read]);
+                if let Some(text) = copied(&pending) {
+                    *shared_screen.clipboard.lock().expect("no panic") = Some(text);
+                }
                 let complete = complete_frames(&pending);
                 shared_screen.parser.lock().expect("no panic").process(&pending[..complete]);
                 pending.drain(..complete);
@@ -104,6 +115,13 @@ impl Launch<'_> {
         let child = pair.slave.spawn_command(command).expect("the console");
         Console { screen, keys, child, terminal: pair.master, modes, is_demo }
     }
+}
+
+/// The text of an OSC 52 sequence in the output.
+fn copied(output: &[u8]) -> Option<String> {
+    let output = String::from_utf8_lossy(output);
+    let (encoded, _) = output.split_once("\x1b]52;c;")?.1.split_once('\x07')?;
+    String::from_utf8(STANDARD.decode(encoded).ok()?).ok()
 }
 
 /// The length of the output up to the first incomplete frame: terminals with synchronized updates show only complete
@@ -221,6 +239,10 @@ impl Console {
         self.wait_until("the screen from before", |screen| !screen.alternate_screen() && !screen.hide_cursor());
         assert!(self.has_initial_modes(), "the terminal is restored");
         status.exit_code()
+    }
+
+    pub(crate) fn clipboard(&self) -> Option<String> {
+        self.screen.clipboard.lock().expect("no panic").clone()
     }
 
     /// The current screen.

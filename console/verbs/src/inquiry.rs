@@ -7,8 +7,9 @@ use console_client::inquiry;
 use console_client::session::headless::Target;
 use console_config::configuration::Configuration;
 use console_config::options::Options;
+use console_plan::document::{ObjectType, node_and_id};
 use console_platform::executor::Executor;
-use console_ui::messages::answer::{Answer, AnswerRow, Subject};
+use console_ui::messages::answer::{Answer, AnswerRow, Found, Subject};
 use serde_json::{Value, json};
 use shared_client::Client;
 use shared_cluster::inquiry::Question;
@@ -33,7 +34,8 @@ pub(crate) fn help(question: Question) -> &'static str {
              Exit code: 0 if DNS has returned records, 2 if not or if it is out of reach, 1 on an error."
         }
         Question::Search => {
-            "find a text in the values of keys\n\
+            "find objects of any kind, or values in a folder\n\
+             Without FOLDER/, it searches the names and contents of keys, the catalog, sessions, queries and ACLs.\n\
              The case counts only if TEXT has a capital. Values that may be secrets are not printed.\n\
              Exit code: 0 if it was found, 2 if not, 1 on an error."
         }
@@ -88,6 +90,7 @@ fn to_json(answer: &Answer) -> Value {
             Subject::Key(key) => json!({ "key": key }),
             Subject::Node(node) => json!({ "node": node }),
             Subject::Instance { service, node, id } => json!({ "service": service, "node": node, "id": id }),
+            Subject::Found(found) => found_json(found),
         };
         let mut fields = json!({ "mark": row.mark, "subject": subject, "details": row.details });
         for (title, cell) in answer.titles.iter().zip(&row.cells) {
@@ -97,4 +100,21 @@ fn to_json(answer: &Answer) -> Value {
     };
     let summary: Vec<Value> = answer.summary.iter().map(|(mark, text)| json!({ "mark": mark, "text": text })).collect();
     json!({ "summary": summary, "rows": answer.rows.iter().map(row).collect::<Vec<_>>() })
+}
+
+fn found_json(found: &Found) -> Value {
+    let id = &found.name.text;
+    let mut subject = match found.name.kind.object_type() {
+        None => json!({ "key": id }),
+        Some(ObjectType::Token) => json!({ "accessor": id }),
+        Some(ObjectType::Node) => json!({ "node": id }),
+        Some(ObjectType::Instance) => {
+            let (node, id) = node_and_id(id);
+            json!({ "service": found.service, "node": node, "id": id })
+        }
+        Some(_) => json!({ "id": id }),
+    };
+    subject["index"] = found.index.into();
+    subject["mention"] = found.is_mention.into();
+    subject
 }

@@ -60,6 +60,8 @@ fn place_of_set(keys: KeySet) -> &'static str {
         KeySet::Timeline => "Raft",
         KeySet::EventLog => "Events, a log",
         KeySet::KeyValues => "Keys",
+        KeySet::Undo => "Keys, a search",
+        KeySet::Found => "a search",
         KeySet::Instances => "an instance",
         KeySet::CatalogNodes => "an instance or catalog node",
         KeySet::Sessions => "a session",

@@ -15,7 +15,7 @@ use crate::wording::first_names;
 pub const ANONYMOUS: &str = "00000000-0000-0000-0000-000000000002";
 
 /// A token by its accessor, a policy or role by its ID, or an auth method by its name.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum AclObject {
     Token(String),
     Policy(String),
@@ -153,7 +153,8 @@ pub fn token_label(token: &Token) -> String {
     }
 }
 
-fn rule_label(rule: &BindingRule) -> String {
+/// `sso (role:ops)`.
+pub fn rule_label(rule: &BindingRule) -> String {
     format!("{} ({})", rule.auth_method, rule.target())
 }
 

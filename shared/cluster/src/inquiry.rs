@@ -34,7 +34,7 @@ impl Question {
         match self {
             Self::WhoMay => t!("list the tokens that have a permission"),
             Self::Dns => t!("ask DNS, and explain each instance"),
-            Self::Search => t!("find a text in the values of keys"),
+            Self::Search => t!("find objects of any kind, or values in a folder"),
             Self::CompareFolder => t!("compare a folder with a datacenter, context or backup"),
             Self::Denied => t!("list the requests that ACLs have refused"),
         }
@@ -56,7 +56,7 @@ impl Question {
         match self {
             Self::WhoMay => "key:write app/db",
             Self::Dns => "web.service.consul SRV",
-            Self::Search => "config/ db.internal",
+            Self::Search => "payments",
             Self::CompareFolder => "config/ dc2",
             Self::Denied => "",
         }

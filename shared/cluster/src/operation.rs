@@ -55,6 +55,8 @@ pub enum Task {
     RestoreFolder,
     /// Deletes keys or folders.
     DeleteKeys,
+    /// Deletes rows of a search, whatever their kinds.
+    DeleteFound,
     /// Writes the keys of a file of `kv export`.
     Import,
     /// Removes nodes without a living agent from the catalog.

@@ -1,9 +1,11 @@
 //! Reads the dependents of tokens, policies and roles.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use shared_api::acl::Token;
 use shared_client::{Client, Error};
 use shared_cluster::dependents::{AclObject, AclRecords, Dependents};
 
@@ -24,6 +26,36 @@ pub fn read<'a>(client: &'a Client, changed: &'a [AclObject]) -> BoxFuture<'a, D
 pub fn read_each<'a>(client: &'a Client, changed: &'a [AclObject]) -> BoxFuture<'a, Vec<Dependents>> {
     let groups: Vec<&[AclObject]> = changed.chunks(1).collect();
     async move { if groups.is_empty() { Vec::new() } else { read_groups(client, &groups).await } }.boxed()
+}
+
+/// The dependents of each deleted object that outlive the deletion of them all. A token has only its identities.
+pub(crate) async fn remaining(
+    client: &Client,
+    deleted: &[AclObject],
+    deleted_rules: &BTreeSet<&str>,
+) -> Result<Vec<Dependents>, InquiryError> {
+    let mut records = records(client).await?;
+    records.binding_rules.retain(|rule| !deleted_rules.contains(rule.id.as_str()));
+    let own_accessor = own_accessor(client.get(OWN_TOKEN)).await?;
+    let has_unseen_local_tokens = datacenters(client).await?.len() > 1;
+    let all: BTreeSet<&AclObject> = deleted.iter().collect();
+    let is_deleted = |token: &mut Token| all.contains(&AclObject::Token(token.accessor_id.clone()));
+    let tokens = records.tokens.extract_if(.., is_deleted).map(|token| (token.accessor_id.clone(), token));
+    let mut tokens: BTreeMap<String, Token> = tokens.collect();
+    let roles = records.roles.iter().filter(|role| all.contains(&AclObject::Role(role.id.clone())));
+    let roles: BTreeSet<&String> = roles.map(|role| &role.name).collect();
+    let mut of_token = AclRecords { roles: records.roles.clone(), ..AclRecords::default() };
+    let of = |object: &AclObject| {
+        let changed = std::slice::from_ref(object);
+        if let AclObject::Token(accessor) = object {
+            of_token.tokens = Vec::from_iter(tokens.remove(accessor));
+            return Dependents { tokens: Vec::new(), ..Dependents::of(changed, &of_token, &own_accessor) };
+        }
+        let mut dependents = Dependents::of(changed, &records, &own_accessor);
+        dependents.roles.retain(|name| !roles.contains(name));
+        Dependents { has_unseen_local_tokens, ..dependents }
+    };
+    Ok(deleted.iter().map(of).collect())
 }
 
 async fn read_groups(client: &Client, groups: &[&[AclObject]]) -> Vec<Dependents> {

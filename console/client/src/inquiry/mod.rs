@@ -8,6 +8,7 @@ pub mod explain_token;
 mod folder;
 mod folder_diff;
 mod grants;
+pub(crate) mod inventory;
 mod logins;
 mod permission;
 mod reader;

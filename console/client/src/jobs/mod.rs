@@ -13,11 +13,10 @@ use std::io::{self, BufReader, Write};
 use std::process::Stdio;
 use std::time::Duration;
 
-use console_plan::document::ObjectType;
+use console_plan::document::instance_id;
 use console_ui::messages::job::{InstanceAt, Job, NewSecret, Outcome};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use serde_json::Value;
 use shared_client::{Client, Request, Settings};
 use shared_cluster::mark::Mark;
 use shared_files::{Access, IfExists};
@@ -28,6 +27,7 @@ use shared_text::format;
 use self::exec::Input;
 use crate::base::job_error::{JobError, of_file};
 use crate::inquiry::explain_token;
+use crate::objects::{self, Registry};
 use crate::reach::quorum_check::{self, Wanted};
 use crate::reach::{datacenters, own_agent, permissions};
 
@@ -150,20 +150,15 @@ pub async fn save_snapshot(request: Request<'_>, path: &str) -> Result<(Metadata
     verified.await.inspect_err(|_: &JobError| drop(std::fs::remove_file(path)))
 }
 
-/// Deregisters an instance. An agent that has the instance would register it again, so the catalog is changed directly
-/// only if no agent has it.
 async fn deregister(settings: &Settings, here: &Client, instance: &InstanceAt) -> Result<&'static str, JobError> {
     let InstanceAt { node, id, agent } = instance;
+    let mut own = None;
     if let Some(address) = agent {
         let reached = own_agent::reach(&settings.at(address), node).await;
-        let (own, _) = reached.map_err(|error| JobError::Refused(error.text(address, node)))?;
-        let services: Value =
-            own.get("/v1/agent/services").within(crate::base::settings::REQUEST_TIMEOUT).json().await?;
-        if services.get(id).is_some() {
-            own.put(&format!("/v1/agent/service/deregister/{id}")).send().await?;
-            return Ok(t!("deregistered at its agent; if a file defines it, it returns with the next reload"));
-        }
+        own = Some(reached.map_err(|error| JobError::Refused(error.text(address, node)))?.0);
     }
-    crate::objects::delete(here, ObjectType::Instance, &console_plan::document::instance_id(node, id), None).await?;
-    Ok(t!("deregistered in the catalog"))
+    Ok(match objects::deregister_instance(here, own.as_ref(), &instance_id(node, id), None).await? {
+        Registry::Agent => t!("deregistered at its agent; if a file defines it, it returns with the next reload"),
+        Registry::Catalog => t!("deregistered in the catalog"),
+    })
 }

@@ -4,7 +4,7 @@ use console_plan::document::{Fields, ObjectType, node_and_id, text_of};
 use serde_json::{Value, json};
 use shared_client::{Client, Error, Request};
 
-use super::{TIME_LIMIT, into_fields, prepare, read_path, send};
+use super::{TIME_LIMIT, delete, into_fields, prepare, read_path, read_unchanged, send};
 use crate::base::write_error::WriteError;
 
 const INSTANCE: ObjectType = ObjectType::Instance;
@@ -72,6 +72,34 @@ pub(crate) async fn register_at_agent(
     }
     document.shift_remove("Node");
     send(INSTANCE, own.put("/v1/agent/service/register").json_body(&document)).await
+}
+
+/// The place where an instance was deregistered.
+pub(crate) enum Registry {
+    Agent,
+    Catalog,
+}
+
+/// Deregisters an instance if it still has this index. An agent that has the instance would register it again, so the
+/// catalog is changed directly only if `own`, the agent of its node, does not have it.
+pub(crate) async fn deregister_instance(
+    client: &Client,
+    own: Option<&Client>,
+    instance: &str,
+    index: Option<u64>,
+) -> Result<Registry, WriteError> {
+    let (_, id) = node_and_id(instance);
+    if let Some(own) = own {
+        let services: Value = own.get("/v1/agent/services").within(TIME_LIMIT).json().await?;
+        if services.get(id).is_some() {
+            if let Some(index) = index {
+                read_unchanged(client, INSTANCE, instance, index).await?;
+            }
+            own.put(&format!("/v1/agent/service/deregister/{id}")).send().await?;
+            return Ok(Registry::Agent);
+        }
+    }
+    delete(client, INSTANCE, instance, index).await.map(|()| Registry::Catalog)
 }
 
 /// The request that removes an instance from the catalog, or the whole node if `id` is empty.

@@ -20,7 +20,7 @@ use shared_client::{Client, Error, Request};
 
 use crate::base::write_error::WriteError;
 
-pub(crate) use catalog::register_at_agent;
+pub(crate) use catalog::{Registry, deregister_instance, register_at_agent};
 
 /// The timeout of one request. It is long because servers hold a request during an election.
 const TIME_LIMIT: Duration = Duration::from_secs(30);

@@ -13,8 +13,8 @@ use shared_i18n::t;
 use shared_text::format;
 
 use super::apply;
+use super::cluster::Cluster;
 use super::history::History;
-use super::keys::Keys;
 use crate::base::job_error::JobError;
 
 /// Applies a proposal, and returns [`PlanEvent::Ended`]. `progress` is passed on to [`apply`].
@@ -27,7 +27,7 @@ pub fn run<'a>(
         let mut journal = Box::new(proposal.journal.clone());
         let result = match (&Client::new(settings), &proposal.restore) {
             (Ok(client), Some(restore)) => apply(&History { client, restore }, &mut journal, progress).await,
-            (Ok(client), None) => apply(&Keys(client), &mut journal, progress).await,
+            (Ok(client), None) => apply(&Cluster { settings, client, proposal }, &mut journal, progress).await,
             (Err(error), _) => Err(JobError::Refused(error.to_string())),
         };
         PlanEvent::Ended { outcome: outcome(proposal, &journal, result), journal }
@@ -39,6 +39,7 @@ fn outcome(proposal: &Proposal, journal: &Journal, result: Result<(), JobError>)
     let count = |count: usize| format::count(count as u64);
     let transactions = count(journal.transactions());
     let cause = match result {
+        Ok(()) if journal.rest().is_empty() && !proposal.reviews.is_empty() => return deleted(proposal),
         Ok(()) if journal.rest().is_empty() => {
             let [created, changed, deleted] = proposal.counts.texts();
             let text = t!(
@@ -60,6 +61,15 @@ fn outcome(proposal: &Proposal, journal: &Journal, result: Result<(), JobError>)
         0 => String::new(),
         in_doubt => t!(", and maybe {count} more", count = count(in_doubt)),
     };
+    if !proposal.reviews.is_empty() {
+        let state = t!(
+            "deleted: {done} of {total}{maybe}. The search lists the rest.",
+            done = count(journal.done()),
+            total = count(journal.total()),
+            maybe
+        );
+        return vec![(Mark::Failed, cause), (Mark::Warning, state)];
+    }
     let state = t!(
         "changes applied: {done} of {total}{maybe}; transactions: {transactions}. U on Keys finishes or undoes them.",
         done = count(journal.done()),
@@ -68,4 +78,14 @@ fn outcome(proposal: &Proposal, journal: &Journal, result: Result<(), JobError>)
         transactions
     );
     vec![(Mark::Failed, cause), (Mark::Warning, state)]
+}
+
+fn deleted(proposal: &Proposal) -> Outcome {
+    let mut outcome = Outcome::new();
+    if !proposal.agents.is_empty() {
+        let text = t!("an instance that a file of its agent defines returns with the next reload");
+        outcome.push((Mark::Quiet, text.to_owned()));
+    }
+    outcome.push((Mark::Good, t!("deleted: {counts}", counts = proposal.tally())));
+    outcome
 }

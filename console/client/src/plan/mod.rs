@@ -1,5 +1,7 @@
 //! Applies [plans](console_plan) in check-and-set transactions. Knows no screen.
 
+mod cluster;
+mod deletion;
 pub mod export_file;
 mod history;
 pub mod job;
@@ -19,6 +21,7 @@ use shared_client::{Error, Failure};
 use shared_i18n::t;
 
 use crate::base::job_error::JobError;
+use crate::base::write_error::WriteError as ObjectError;
 
 /// The size of the first transaction to try. An agent with lower limits names them in its refusal. The limit in bytes
 /// is the size that Raft recommends for a log entry.
@@ -59,6 +62,20 @@ pub enum WriteError {
 impl WriteError {
     pub fn conflict(name: &Name) -> Self {
         Self::Refused(JobError::Refused(t!("somebody else has changed {key} meanwhile", key = name.text)))
+    }
+
+    /// The failed write of the object with this label.
+    pub fn of_object(error: ObjectError, label: &str) -> Self {
+        let named = JobError::Refused(format!("{label}: {error}"));
+        match error {
+            // A rate limit is no fault of the object.
+            ObjectError::Request(error) if matches!(error.status(), Some(429 | 503)) => error.into(),
+            ObjectError::Request(error) => match error.into() {
+                Self::Unknown(_) => Self::Unknown(named),
+                Self::Refused(_) | Self::TooLarge(..) => Self::Refused(named),
+            },
+            _ => Self::Refused(named),
+        }
     }
 }
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use console_plan::journal::Journal;
-use console_plan::object::{Content, Name, State, has_plain_path};
+use console_plan::object::{Content, Kind, Name, State, has_plain_path};
 use console_plan::{Plan, Wanted};
 use console_ui::messages::backup::{Backup, with_prefix};
 use console_ui::messages::key_plan::{Intent, PlanRequest, Proposal};
@@ -15,18 +15,22 @@ use shared_cluster::wording::names;
 use shared_i18n::t;
 
 use super::keys::{self, Found, Keys};
-use super::{Store, export_file, history};
+use super::{Store, cluster, deletion, export_file, history};
 use crate::base::job_error::JobError;
 use crate::history::key_history;
 
-type Notes = Vec<(Mark, String)>;
+pub(super) type Notes = Vec<(Mark, String)>;
 
 pub(crate) async fn make(client: &Client, request: &PlanRequest) -> Result<Proposal, JobError> {
     let mut earlier = request.earlier.as_ref().map(|record| record.journal.clone()).unwrap_or_default();
     let mut outdated = settle(client, &mut earlier).await?;
     let mut notes = Notes::new();
     let plan = match &request.intent {
-        Intent::Delete(names) => deletion(client, names, &mut notes).await?,
+        Intent::Delete(names) => delete(client, names, &mut notes).await?,
+        Intent::DeleteFound(found) => {
+            let (plan, reviews) = deletion::plan(client, found, &mut notes).await?;
+            return Ok(Proposal::new(earlier.continued(Arc::new(plan)), notes).reviewed(reviews));
+        }
         Intent::Copy { from, to, removes } => unlocked(copy(client, from, to, *removes, &mut notes).await?)?,
         Intent::Import(file) => unlocked(import(client, file).await?)?,
         Intent::Restore(Origin::Backup { backup, keys }) => unlocked(restore(client, backup, keys, &mut notes).await?)?,
@@ -45,6 +49,8 @@ pub(crate) async fn make(client: &Client, request: &PlanRequest) -> Result<Propo
             } else {
                 Plan { steps: earlier.rest().to_vec() }
             };
+            let count = plan.steps.extract_if(.., |step| step.name.kind != Kind::Key).count();
+            notes.extend((count > 0).then(|| (Mark::Warning, t!("Other objects that stay deleted: {count}.", count))));
             let current = Keys(client).read(&plan.steps).await?;
             outdated.extend(plan.drop_outdated(&current).into_iter().map(|name| name.text));
             notes.extend(outdated_note(outdated));
@@ -63,13 +69,13 @@ pub(crate) async fn make(client: &Client, request: &PlanRequest) -> Result<Propo
 /// Finds out whether the transaction that got no response was applied, and notes that in the journal. If it was not
 /// applied, returns those of its keys that somebody else has changed.
 async fn settle(client: &Client, journal: &mut Journal) -> Result<Vec<String>, JobError> {
-    let current = Keys(client).read(journal.in_doubt()).await?;
-    let changed = journal.in_doubt().iter().filter(|step| !step.is_expected(&current));
+    let current = cluster::read(client, journal.in_doubt()).await?;
+    let changed = journal.in_doubt().iter().filter(|step| step.name.kind == Kind::Key && !step.is_expected(&current));
     let changed = changed.map(|step| step.name.text.clone()).collect();
     Ok(if journal.settle(&current) { Vec::new() } else { changed })
 }
 
-fn outdated_note(mut keys: Vec<String>) -> Option<(Mark, String)> {
+pub(super) fn outdated_note(mut keys: Vec<String>) -> Option<(Mark, String)> {
     keys.sort_unstable();
     keys.dedup();
     let names = names(keys.iter().map(String::as_str));
@@ -101,7 +107,7 @@ async fn read(client: &Client, names: &[&str], notes: &mut Notes) -> Result<Stat
     Ok(state)
 }
 
-async fn deletion(client: &Client, names: &[String], notes: &mut Notes) -> Result<Plan, JobError> {
+async fn delete(client: &Client, names: &[String], notes: &mut Notes) -> Result<Plan, JobError> {
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let current = read(client, &names, notes).await?;
     Ok(Plan::between(&current, current.keys().map(|name| (name.clone(), None)).collect()))

@@ -38,6 +38,20 @@ pub enum ObjectType {
 }
 
 impl ObjectType {
+    pub const ALL: [Self; 11] = [
+        Self::Instance,
+        Self::Node,
+        Self::Session,
+        Self::Query,
+        Self::Token,
+        Self::Role,
+        Self::Policy,
+        Self::BindingRule,
+        Self::AuthMethod,
+        Self::Intention,
+        Self::ConfigEntry,
+    ];
+
     pub fn word(self) -> &'static str {
         match self {
             Self::Policy => t!("policy"),
@@ -51,6 +65,22 @@ impl ObjectType {
             Self::Session => t!("session"),
             Self::Node => t!("node"),
             Self::Instance => t!("instance"),
+        }
+    }
+
+    pub fn plural(self) -> &'static str {
+        match self {
+            Self::Policy => t!("policies"),
+            Self::Role => t!("roles"),
+            Self::BindingRule => t!("binding rules"),
+            Self::AuthMethod => t!("auth methods"),
+            Self::Query => t!("prepared queries"),
+            Self::Token => t!("tokens"),
+            Self::ConfigEntry => t!("config entries"),
+            Self::Intention => t!("intentions"),
+            Self::Session => t!("sessions"),
+            Self::Node => t!("nodes"),
+            Self::Instance => t!("instances"),
         }
     }
 

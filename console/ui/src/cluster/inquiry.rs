@@ -3,9 +3,12 @@
 use shared_cluster::inquiry::Question;
 use shared_time::WallTime;
 
-use crate::messages::answer::{Answer, AnswerRow};
+use crate::messages::answer::{Answer, AnswerRow, Subject};
 use crate::messages::lookup::Lookup;
 use crate::table::table_state::TableState;
+
+/// The identity of a row. Its cells are not enough, since two objects can look alike.
+pub(crate) type RowKey = ([String; 3], Subject);
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Inquiry {
@@ -13,7 +16,7 @@ pub struct Inquiry {
     pub(crate) text: String,
     /// The answer with the time of its arrival. An error is an answer without rows.
     pub(crate) answer: Option<(WallTime, Answer)>,
-    pub(crate) table: TableState<[String; 3]>,
+    pub(crate) table: TableState<RowKey>,
 }
 
 impl Inquiry {

@@ -13,7 +13,8 @@ use std::borrow::Cow;
 
 use crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 
-use crate::messages::{Action, DialogKey, Motion, PaletteKey, Screen};
+use crate::messages::{Action, CopyFormat, DialogKey, Motion, PaletteKey, Screen};
+use crate::model::dialog::Form;
 use crate::model::kind::ObjectKind;
 use crate::model::kind::key_set::KeySet;
 use crate::model::pane_layout::Layout;
@@ -150,6 +151,11 @@ pub fn action(model: &Model, key: KeyEvent) -> Option<Action> {
     }
     if model.is_typing() {
         let action = match model.place.overlay {
+            _ if (key.code, modifiers) == (KeyCode::Char('Y'), NONE)
+                && model.form().is_some_and(Form::is_copied_by_letter) =>
+            {
+                Some(Action::Copy(CopyFormat::Command))
+            }
             _ if model.activity.dialog.is_some() => dialog_key(key.code, modifiers),
             Overlay::Palette => palette_key(key.code, modifiers),
             _ => filter_key(key.code, modifiers),

@@ -89,7 +89,7 @@ pub(super) const OPERATIONS: &[Binding] = &[
         help: "undo your last change of a key",
         footer: Some("undo"),
         group: Group::Change,
-        valid: Valid::Change(OperationKind::Task(Task::Undo), KeySet::KeyValues),
+        valid: Valid::Change(OperationKind::Task(Task::Undo), KeySet::Undo),
     },
     Binding {
         keys: "C",
@@ -122,6 +122,14 @@ pub(super) const OPERATIONS: &[Binding] = &[
         footer: None,
         group: Group::View,
         valid: Valid::Reading(KeySet::Filter),
+    },
+    Binding {
+        keys: "X",
+        presses: &[c('X', Action::OpenDialog(OperationKind::Task(Task::DeleteFound)))],
+        help: "delete the marked or selected objects",
+        footer: Some("delete"),
+        group: Group::Change,
+        valid: Valid::Change(OperationKind::Task(Task::DeleteFound), KeySet::Found),
     },
     Binding {
         keys: "X",

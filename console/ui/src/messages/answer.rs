@@ -1,5 +1,6 @@
 //! The form that the answers to all questions share: a summary and a list.
 
+use console_plan::object::Name;
 use serde::{Deserialize, Serialize};
 use shared_cluster::mark::Mark;
 
@@ -23,7 +24,7 @@ pub struct AnswerRow {
 }
 
 /// The object that a row links to.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Subject {
     #[default]
     None,
@@ -36,4 +37,18 @@ pub enum Subject {
         node: String,
         id: String,
     },
+    Found(Found),
+}
+
+/// An object in the version that a search has found.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Found {
+    pub name: Name,
+    /// The `ModifyIndex`.
+    pub index: u64,
+    pub label: String,
+    /// The service of an instance; empty for other objects.
+    pub service: String,
+    /// Whether the text is only in the object's content, and not in its name.
+    pub is_mention: bool,
 }

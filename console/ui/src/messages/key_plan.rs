@@ -3,14 +3,19 @@
 //!
 //! None of these types can be serialized, so no recording has them: values may be secrets.
 
+use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use console_plan::journal::Journal;
+use console_plan::object::{Kind, Name};
 use console_plan::{Action, Step};
 use shared_cluster::deletion::KeyLoss;
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
+use shared_lists::shown;
 
+use super::answer::Found;
 use super::job::Outcome;
 use super::key_query::{Origin, Selection};
 
@@ -24,6 +29,8 @@ const WARNINGS_MAX: usize = 5;
 pub enum Intent {
     /// Deletes these keys, and these folders, which have a `/` at their end.
     Delete(Vec<String>),
+    /// Deletes these versions of objects of any kinds.
+    DeleteFound(Arc<Vec<Found>>),
     /// Copies a key or a folder. With `removes`, it is moved instead.
     Copy {
         from: String,
@@ -44,6 +51,8 @@ impl Intent {
             // Two deletions count as the same if they share one name. A retry has fewer names, because the keys that
             // are already gone cannot be marked again.
             (Self::Delete(names), Self::Delete(earlier)) => names.iter().any(|name| earlier.contains(name)),
+            // The rest of an interrupted deletion is marked anew, in the same search or in another.
+            (Self::DeleteFound(_), Self::DeleteFound(_)) => true,
             _ => self == earlier,
         }
     }
@@ -80,6 +89,19 @@ pub struct Proposal {
     pub restore: Option<HistoryRestore>,
     /// For a deletion: whether the history of keys can undo it.
     pub history_note: Option<(Mark, String)>,
+    /// The review of each step, if the plan deletes the rows of a search.
+    pub reviews: BTreeMap<Name, Review>,
+    /// The HTTP addresses of the agents that own the plan's instances, by node.
+    pub agents: BTreeMap<String, String>,
+}
+
+/// An object that a plan deletes, as its dialog lists it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Review {
+    /// The kind and the name.
+    pub label: String,
+    /// The reasons to keep the object, such as its dependents.
+    pub cautions: Vec<(Mark, String)>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -123,8 +145,26 @@ impl Proposal {
             notes,
             restore: None,
             history_note: None,
+            reviews: BTreeMap::new(),
+            agents: BTreeMap::new(),
             journal,
         }
+    }
+
+    /// Adds the reviews of a deletion. Objects with cautions are listed first, and make it grave.
+    #[must_use]
+    pub fn reviewed(mut self, reviews: BTreeMap<Name, Review>) -> Self {
+        let has_cautions = |step: &Step| reviews.get(&step.name).is_some_and(|review| !review.cautions.is_empty());
+        let mut steps: Vec<&Step> = self.journal.plan().steps.iter().collect();
+        steps.sort_by_cached_key(|step| (!has_cautions(step), step.name.kind == Kind::Key, step.name.clone()));
+        self.is_grave |= steps.iter().any(|step| has_cautions(step));
+        self.rows = steps.into_iter().take(LOST_ROWS_MAX).cloned().collect();
+        Self { reviews, ..self }
+    }
+
+    /// The object of a step, as the operator knows it.
+    pub fn label<'a>(&'a self, name: &'a Name) -> Cow<'a, str> {
+        self.reviews.get(name).map_or_else(|| shown::name(&name.text), |review| review.label.as_str().into())
     }
 
     /// Whether the plan has all its steps. The servers cut the list of a very large restore.

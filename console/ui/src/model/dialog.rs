@@ -308,6 +308,12 @@ impl Form {
         has_digits && !self.needs_words() && !self.has_typed_count()
     }
 
+    /// Whether the key `Y` copies the commands of several rows, instead of being typed into a text.
+    pub(crate) fn is_copied_by_letter(&self) -> bool {
+        let is_typed = self.field_with_cursor().is_some() || (self.needs_words() && self.name.contains('Y'));
+        self.action.get().has_several_targets() && !is_typed
+    }
+
     /// Whether the key `e` opens the editor, instead of being typed into a text.
     pub(crate) fn is_edited_by_letter(&self) -> bool {
         self.has_field(Field::Edit) && !self.focus.is_text() && !self.needs_words()

@@ -6,7 +6,7 @@ use super::batch::Batch;
 use super::datacenter::{datacenters, migrate, restart, restore_snapshot, rotate_key, snapshot};
 use super::object;
 use crate::model::actions::{Definition, DialogAction, Opening};
-use crate::subjects::{access, instances, keys, members, raft};
+use crate::subjects::{access, answer, instances, keys, members, raft};
 
 macro_rules! any_action {
     ($($variant:ident($action:ty),)*) => {
@@ -91,6 +91,7 @@ pub(crate) fn definition(kind: OperationKind) -> Definition {
         OperationKind::CreateKey => keys::actions::create::DEFINITION,
         OperationKind::WriteKey => keys::actions::write::DEFINITION,
         OperationKind::DeleteKey | OperationKind::Task(Task::DeleteKeys) => keys::actions::change::DELETE,
+        OperationKind::Task(Task::DeleteFound) => answer::delete::DEFINITION,
         OperationKind::Task(Task::CopyKeys) => keys::actions::change::COPY,
         OperationKind::Task(Task::MoveKeys) => keys::actions::change::MOVE,
         OperationKind::Task(Task::Import) => keys::actions::change::IMPORT,

@@ -99,6 +99,10 @@ impl<A: BatchPart> DialogAction for Batch<A> {
         self.parts.iter_mut().flat_map(DialogAction::own_agents_mut).collect()
     }
 
+    fn has_several_targets(&self) -> bool {
+        true
+    }
+
     fn has_target(&self) -> bool {
         self.parts.iter().all(DialogAction::has_target)
     }

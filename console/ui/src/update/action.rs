@@ -13,7 +13,7 @@ use crate::model::kind::lists::List;
 use crate::model::pane_layout::Layout;
 use crate::model::place::{Overlay, StatusMessage};
 use crate::model::{Model, offer};
-use crate::panes::{links, navigation, selection};
+use crate::panes::{links, navigation, selection, status};
 use crate::subjects::answer::kind::ANSWER;
 use crate::subjects::events::kind::shown_log_mut;
 use crate::subjects::events::{self, node_log};
@@ -22,6 +22,9 @@ use crate::subjects::overview;
 use crate::subjects::raft::recovery;
 use crate::table::list::scrolled;
 use crate::text::text_field::Edit;
+
+/// The most bytes that are copied to the clipboard, since terminals limit the length of OSC 52.
+const COPY_BYTES_MAX: usize = 8_192;
 
 pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
     model.dirty = true;
@@ -338,6 +341,11 @@ fn save_list(model: &mut Model) -> Vec<Effect> {
 
 fn copy(model: &mut Model, format: CopyFormat) -> Vec<Effect> {
     let text = clipboard::text(model, format);
+    // A text is never cut, since a part of a command can delete other keys than the whole.
+    if let Some(bytes) = text.as_ref().map(String::len).filter(|bytes| *bytes > COPY_BYTES_MAX) {
+        let why = t!("not copied: {bytes} bytes, and a terminal takes only {most}", bytes, most = COPY_BYTES_MAX);
+        return status::reject(model, why);
+    }
     let (mark, message) = match &text {
         Some(_) if secret::hidden(model) != Hidden::Nothing => (Mark::Good, t!("copied without showing it").to_owned()),
         Some(text) if text.contains('\n') => {

@@ -10,6 +10,9 @@ use crate::subjects::elections::post_mortem;
 
 /// The text to copy for the selected row; `None` if the row has none in this format.
 pub(super) fn text(model: &Model, format: CopyFormat) -> Option<String> {
+    if let Some(form) = model.form() {
+        return form.action.get().command(model);
+    }
     let kind = model.focused();
     match format {
         CopyFormat::Row if model.place.overlay == Overlay::Json => json::text(model),

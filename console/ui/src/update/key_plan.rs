@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use console_plan::journal::Journal;
+use console_plan::object::Kind;
 use shared_time::WallTime;
 
 use crate::cluster::keys::application::{Application, Exit};
@@ -11,6 +12,7 @@ use crate::messages::key_plan::{Intent, PlanEvent, Record};
 use crate::model::Model;
 use crate::model::dialog::Dialog;
 use crate::model::task::TaskState;
+use crate::subjects::answer::kind::ANSWER;
 use crate::update::{dialog, task};
 
 pub(crate) fn begin(model: &mut Model, application: Application) -> Vec<Effect> {
@@ -26,12 +28,16 @@ pub(crate) fn event(model: &mut Model, at: WallTime, event: PlanEvent) -> bool {
         PlanEvent::Progress(done) => keys.application.iter_mut().for_each(|application| application.done = done),
         PlanEvent::Ended { journal, outcome } => {
             if let Some(application) = keys.application.take() {
-                if journal.has_effect() {
+                // An undo restores only keys, so a plan without any leaves the earlier record in place.
+                if journal.has_effect() && journal.plan().steps.iter().any(|step| step.name.kind == Kind::Key) {
                     keys.undo = record(&application, *journal).map(Arc::new);
                 }
                 if let Some(Exit::Confirmed(effect)) = application.exit {
                     keys.due_exit = Some(*effect);
                 }
+            }
+            if model.focused() == &ANSWER {
+                model.cluster.private.inquiry.ask_again();
             }
             task::job_done(model, at, outcome);
         }

@@ -99,6 +99,21 @@ fn check_last_key_sends(dialog: Dialog, keys: &str) {
 }
 
 #[test]
+fn dialog_for_several_rows_keeps_their_commands_behind_a_key() {
+    for (keys, to_button, command) in [("L", "", " leave "), ("M", "tab ", " maint ")] {
+        let mut scenario = opened(fixture::three(), &format!("2 j m m {keys}"));
+        scenario.reach_directly(60_000);
+        assert_shows(&mut scenario, &["Y copies one for all rows"]);
+        assert_hides(&mut scenario, &["-http-addr"]);
+        let effects = scenario.press(&format!("{to_button}Y"));
+        let [Effect::Copy(text)] = &effects[..] else { panic!("{keys}: {effects:?}") };
+        assert_eq!(text.matches(command).count(), 2, "{text}");
+    }
+    let mut scenario = opened(fixture::three(), "2 j m m M");
+    assert_eq!(scenario.press("Y"), [], "a reason may have that letter");
+}
+
+#[test]
 fn five_key_sequences_of_earlier_releases_still_confirm() {
     check_last_key_sends(leave, "y");
     for dialog in [transfer, join, snapshot, write] {

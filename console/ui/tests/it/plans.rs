@@ -76,6 +76,17 @@ fn small_plan_takes_one_key_and_a_grave_one_its_name_and_both_take_the_count() {
 }
 
 #[test]
+fn commands_that_exceed_the_clipboard_are_not_cut() {
+    let mut scenario = fixture::three();
+    scenario.press("8");
+    let names = ["a", "b"].map(|name| format!("{}/", name.repeat(60_000))).to_vec();
+    scenario.polled(61_000, Polled::Keys { folder: String::new(), names });
+    scenario.press("m m X");
+    assert_eq!(scenario.press("Y"), []);
+    assert_shows(&mut scenario, &["not copied"]);
+}
+
+#[test]
 fn import_shows_diffs_but_no_secret() {
     let mut scenario = folder();
     scenario.type_text(":import my keys.json");

@@ -66,7 +66,7 @@ fn first_differences<'a>(text: &str, others: impl Iterator<Item = &'a str>) -> V
     positions
 }
 
-fn is_uuid(text: &str) -> bool {
+pub fn is_uuid(text: &str) -> bool {
     text.split('-').map(str::len).eq([8, 4, 4, 4, 12])
 }
 

@@ -80,10 +80,19 @@ impl<'a> DialogView<'a> {
 
     /// `● text`, wrapped with a hanging indent.
     pub(crate) fn marked(&self, mark: Mark, text: &str) -> Vec<Line> {
+        self.marked_after("", mark, text)
+    }
+
+    /// Like [`Self::marked`], indented below the row that it concerns.
+    pub(crate) fn marked_below(&self, mark: Mark, text: &str) -> Vec<Line> {
+        self.marked_after("  ", mark, text)
+    }
+
+    fn marked_after(&self, indent: &str, mark: Mark, text: &str) -> Vec<Line> {
         let theme = self.scene.theme;
-        let parts = text_width::wrap(text, self.columns.saturating_sub(2));
+        let parts = text_width::wrap(text, self.columns.saturating_sub(indent.len() + 2));
         let line = |(at, part): (usize, String)| {
-            let lead = if at == 0 { format!("{} ", theme.glyph(mark)) } else { "  ".to_owned() };
+            let lead = format!("{indent}{} ", if at == 0 { theme.glyph(mark) } else { " " });
             vec![piece(lead, theme.mark(mark)), self.text(part)]
         };
         parts.into_iter().enumerate().map(line).collect()

@@ -194,6 +194,11 @@ pub(crate) trait DialogAction {
 
     fn set_probed_ports(&mut self, _ports: Vec<ProbedPort>) {}
 
+    /// Whether the action applies to several rows. Their commands would fill the dialog, so it only offers to copy them.
+    fn has_several_targets(&self) -> bool {
+        false
+    }
+
     /// Whether the input names a valid target.
     fn has_target(&self) -> bool {
         true

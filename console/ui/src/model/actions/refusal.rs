@@ -51,6 +51,8 @@ pub(crate) enum Refusal {
     BinaryValue(String),
     #[error("{}", t!("only keys can be restored"))]
     NotKeys,
+    #[error("{}", t!("only the rows of :search can be deleted here"))]
+    NothingFound,
     #[error("{}", t!("no key was changed here"))]
     NothingToUndo,
     #[error("{}", t!("no {object} is selected", object = .0.word()))]

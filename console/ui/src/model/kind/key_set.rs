@@ -17,6 +17,10 @@ pub enum KeySet {
     EventLog,
     /// Editing keys, and the format of their values.
     KeyValues,
+    /// Undoing the last change of keys.
+    Undo,
+    /// Deleting the rows of a search.
+    Found,
     /// Deregistering service instances.
     Instances,
     /// Removing nodes from the catalog.

@@ -2,14 +2,15 @@
 
 use std::borrow::Cow;
 
+use console_plan::document::{ObjectType, node_and_id};
 use shared_cluster::inquiry::Question;
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
 use shared_lists::value::Value;
 
 use super::view;
-use crate::cluster::inquiry::Inquiry;
-use crate::messages::answer::{AnswerRow, Subject};
+use crate::cluster::inquiry::{Inquiry, RowKey};
+use crate::messages::answer::{AnswerRow, Found, Subject};
 use crate::messages::field::Field;
 use crate::messages::object::ObjectRef;
 use crate::messages::{KindId, Screen};
@@ -17,6 +18,7 @@ use crate::model::Model;
 use crate::model::kind::ObjectKind;
 use crate::model::kind::column::Column;
 use crate::model::kind::detail::Detail;
+use crate::model::kind::key_set::KeySet;
 use crate::model::kind::lists::{self, Rows};
 use crate::model::kind::object::Scope;
 use crate::model::kind::pane::PaneSpec;
@@ -29,6 +31,7 @@ use crate::table::table_state::TableState;
 pub static ANSWER: ObjectKind = ObjectKind {
     is_confidential: true,
     list: Some(&AnswerRows),
+    actions: &[KeySet::Found, KeySet::Undo],
     scope: Scope {
         // An answer never counts as current, so following a link to a question asks it again. Only `esc` returns to an
         // earlier answer as it was.
@@ -59,11 +62,11 @@ pub(crate) fn question_field(question: Question, argument: &str) -> Field {
     Field::new(t!("ask"), target.scope.clone()).linked(target)
 }
 
-struct AnswerRows;
+pub(super) struct AnswerRows;
 
 impl Rows for AnswerRows {
     type Row = AnswerRow;
-    type Key = [String; 3];
+    type Key = RowKey;
 
     // All columns have the filter name `text`, so their titles, which depend on the question, tell them apart.
     const COLUMNS: &'static [Column<AnswerRow>] = &[
@@ -97,11 +100,11 @@ impl Rows for AnswerRows {
     }
 
     fn key(row: &AnswerRow) -> Self::Key {
-        row.cells.clone()
+        (row.cells.clone(), row.subject.clone())
     }
 
-    fn is(row: &AnswerRow, key: &Self::Key) -> bool {
-        row.cells == *key
+    fn is(row: &AnswerRow, (cells, subject): &Self::Key) -> bool {
+        row.cells == *cells && row.subject == *subject
     }
 
     fn mark(_: &Model, row: &AnswerRow) -> Option<Mark> {
@@ -122,6 +125,7 @@ fn detail(model: &Model) -> Option<Detail> {
         Subject::Key(key) => Some(key_ref(key)),
         Subject::Node(node) => Some(node_ref(model, node)),
         Subject::Instance { service, node, id } => Some(instance_ref(service, node, id)),
+        Subject::Found(found) => found_ref(found),
     };
     let cell = |at: usize| Field::new(&title(model, at).unwrap_or_default().to_lowercase(), &row.cells[at]);
     let mut detail = Detail::new(
@@ -131,4 +135,20 @@ fn detail(model: &Model) -> Option<Detail> {
     detail.begin_section();
     detail.extend(row.details.iter().map(|(label, text)| Field::new(label, text)));
     Some(detail)
+}
+
+fn found_ref(found: &Found) -> Option<ObjectRef> {
+    let id = &found.name.text;
+    match found.name.kind.object_type() {
+        None => Some(key_ref(id)),
+        Some(ObjectType::Instance) => {
+            let (node, id) = node_and_id(id);
+            Some(instance_ref(&found.service, &node, id))
+        }
+        Some(object) => {
+            let lists_it =
+                |kind: &&ObjectKind| kind.request.is_some() && kind.writable.is_some_and(|it| it.object == object);
+            ObjectKind::all().find(lists_it).map(|kind| kind.object(id))
+        }
+    }
 }

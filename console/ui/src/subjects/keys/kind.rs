@@ -36,7 +36,7 @@ pub static KEYS: ObjectKind = ObjectKind {
             |model, folder| model.cluster.private.keys.open(folder, None),
         )
     },
-    actions: &[KeySet::KeyValues, KeySet::FolderHistory],
+    actions: &[KeySet::KeyValues, KeySet::Undo, KeySet::FolderHistory],
     open: Open::With(|model| {
         if let Some(folder) = model.cluster.private.keys.selected_folder().map(str::to_owned) {
             model.cluster.private.keys.open(&folder, None);
@@ -71,7 +71,7 @@ pub static VALUE: ObjectKind = ObjectKind {
     sources: &[Source::KeyValue, Source::Session],
     is_confidential: true,
     sheet: |model| model.cluster.private.keys.value.as_ref().map(|it| value_sheet(&it.key, &it.value)),
-    actions: &[KeySet::KeyValues, KeySet::FolderHistory],
+    actions: &[KeySet::KeyValues, KeySet::Undo, KeySet::FolderHistory],
     scope: Scope::new(
         |model| model.cluster.private.keys.selected_key().unwrap_or_default(),
         |model, key| model.cluster.private.keys.open(&key_ref(key).scope, Some(key.to_owned())),

@@ -1,10 +1,10 @@
 //! A plan in its dialog: counts, locks, rows with their diffs, and then its progress.
 
 use console_plan::object::Content;
+use console_plan::summary::tally;
 use console_plan::{Action, Step};
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
-use shared_lists::shown;
 use shared_text::format;
 
 use crate::cluster::keys::application::{Application, Exit};
@@ -25,12 +25,20 @@ impl Proposal {
             return [nothing].into_iter().chain(self.notes.iter().cloned()).collect();
         }
         let [created, updated, deleted] = self.counts.texts();
-        let counts =
-            t!("Keys to create: {created}, to overwrite: {updated}, to delete: {deleted}.", created, updated, deleted);
+        let counts = if self.reviews.is_empty() {
+            t!("Keys to create: {created}, to overwrite: {updated}, to delete: {deleted}.", created, updated, deleted)
+        } else {
+            t!("To delete: {counts}.", counts = self.tally())
+        };
         let mut lines = vec![(if self.counts.lost() > 0 { Mark::Warning } else { Mark::Good }, counts)];
         lines.extend(self.loss().warning());
         lines.extend(self.notes.iter().chain(&self.history_note).cloned());
         lines
+    }
+
+    /// The number of steps for each kind of object.
+    pub fn tally(&self) -> String {
+        tally(self.journal.plan().steps.iter().map(|step| step.name.kind))
     }
 
     pub(crate) fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
@@ -39,7 +47,9 @@ impl Proposal {
         for (action, total) in [(Action::Change, changed), (Action::Delete, deleted), (Action::Create, created)] {
             let sign = action.sign();
             for (at, step) in self.rows(action).enumerate() {
-                lines.push(vec![view.text(format!("{sign} {}", shown::name(&step.name.text)))]);
+                lines.push(vec![view.text(format!("{sign} {}", self.label(&step.name)))]);
+                let cautions = self.reviews.get(&step.name).into_iter().flat_map(|review| &review.cautions);
+                lines.extend(cautions.flat_map(|(mark, text)| view.marked_below(*mark, text)));
                 if at < Self::DIFFS_MAX {
                     lines.extend(
                         difference(view, step).into_iter().map(|line| [vec![view.text("    ")], line].concat()),

@@ -37,9 +37,19 @@ impl DialogView<'_> {
         let mut named = forecast(DETAILS_MAX);
         named.retain(|sentence| !effects.contains(sentence));
         let (verdict, others) = effects.split_at(effects.len().min(1));
-        let command = action.command(model).iter().flat_map(|command| self.command(command)).collect();
+        let command = self.command_of(form);
         let lines = sections([self.verdict(form, verdict), fields, self.sentences(others), evidence, command]);
         (lines, sections([self.sentences(&named), details]))
+    }
+
+    fn command_of(&self, form: &Form) -> Vec<Line> {
+        let action = form.action.get();
+        match action.command(self.model()) {
+            None => Vec::new(),
+            Some(command) if !action.has_several_targets() => self.command(&command),
+            Some(_) if form.is_copied_by_letter() => self.labelled(t!("command"), t!("Y copies one for all rows")),
+            Some(_) => self.labelled(t!("command"), t!("outside a text field, Y copies one for all rows")),
+        }
     }
 
     fn verdict(&self, form: &Form, sentence: &[Sentence]) -> Vec<Line> {

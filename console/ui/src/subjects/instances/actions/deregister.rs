@@ -55,12 +55,17 @@ fn open(model: &Model) -> Result<Opening, Refusal> {
     if services.contains("consul") {
         return Err(Refusal::ServiceOfServers);
     }
-    let lives = |node: &&str| model.cluster.members.find(Pool::Lan, node).is_some_and(|it| is_up(it.state.status));
-    let nodes: BTreeSet<&str> = chosen.iter().map(|(node, _)| node.as_str()).filter(lives).collect();
-    let agents = nodes.into_iter().map(|node| OwnAgent::of(model, node)).collect();
+    let agents = running_agents(model, chosen.iter().map(|(node, _)| node.as_str()));
     let services = names(services);
     let instance = |(node, ServiceInstance { id, name, .. })| Chosen { node, id, service: name };
     Ok(Deregister { services, instances: chosen.into_iter().map(instance).collect(), agents }.into())
+}
+
+/// The agents of those nodes that are alive, each once.
+pub(crate) fn running_agents<'a>(model: &Model, nodes: impl Iterator<Item = &'a str>) -> Vec<OwnAgent> {
+    let lives = |node: &&str| model.cluster.members.find(Pool::Lan, node).is_some_and(|it| is_up(it.state.status));
+    let nodes: BTreeSet<&str> = nodes.filter(lives).collect();
+    nodes.into_iter().map(|node| OwnAgent::of(model, node)).collect()
 }
 
 impl DialogAction for Deregister {
@@ -78,6 +83,10 @@ impl DialogAction for Deregister {
 
     fn own_agents_mut(&mut self) -> Vec<&mut OwnAgent> {
         self.agents.iter_mut().collect()
+    }
+
+    fn has_several_targets(&self) -> bool {
+        self.instances.len() > 1
     }
 
     fn stakes(&self, _model: &Model) -> Stakes {

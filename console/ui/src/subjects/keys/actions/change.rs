@@ -1,4 +1,5 @@
-//! Deletes, copies, moves, imports or restores keys, or undoes that. The dialog unlocks when its plan has arrived.
+//! Deletes, copies, moves, imports or restores keys, or undoes that; also deletes the rows of a search. The dialog
+//! unlocks when its plan has arrived.
 
 use std::sync::Arc;
 
@@ -8,17 +9,20 @@ use shared_cluster::mark::Mark;
 use shared_cluster::operation::{OperationKind, Task};
 use shared_cluster::shell::Shell;
 use shared_cluster::wording::consequences::marked;
+use shared_cluster::wording::first_names;
 use shared_i18n::t;
 use shared_values::key_value::name_error;
 
 use crate::cluster::keys::application::Application;
 use crate::messages::Screen;
+use crate::messages::answer::Found;
 use crate::messages::backup::Section;
 use crate::messages::forecast::{Change, Forecast};
 use crate::messages::key_plan::{Intent, PlanRequest, Proposal};
 use crate::messages::key_query::Origin;
 use crate::model::Model;
 use crate::model::actions::dialog_view::{Body, DialogView, Line};
+use crate::model::actions::own_agent::OwnAgent;
 use crate::model::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Stakes, marks};
 use crate::model::dialog::Field;
 use crate::subjects::keys::kind::KEYS;
@@ -26,6 +30,8 @@ use crate::subjects::target::selected_key;
 use crate::text::text_field::TextField;
 
 const NAME: Field = Field::Text("name");
+/// The most reasons for leaving rows out that a dialog gives. Further ones are only counted.
+const REASONS_MAX: usize = 2;
 
 pub(crate) const DELETE: Definition = Definition {
     usage: |program, _| Some(format!("{program} kv delete KEY")),
@@ -56,6 +62,10 @@ pub struct ChangeKeys {
     input: Input,
     /// The plan for the current input, or why there is none.
     proposal: Option<Result<Arc<Proposal>, String>>,
+    /// The running agents that own the instances to delete.
+    agents: Vec<OwnAgent>,
+    /// The reasons why marked rows are not part of the intent.
+    left_out: Vec<String>,
 }
 
 /// The part of the intent that the dialog asks for.
@@ -90,7 +100,8 @@ fn undo(model: &Model) -> Result<Opening, Refusal> {
         Some(Intent::Undo) => Input::Nothing(Intent::Finish),
         Some(Intent::Restore(Origin::Backup { .. })) => Input::Direction { finishes: false },
         // A restore from the history can only be undone, because it is one write and so has no rest to finish.
-        None | Some(Intent::Restore(_)) => Input::Nothing(Intent::Undo),
+        // The rest of a search is deleted from its list, whose dialog reads the dependents again.
+        None | Some(Intent::Restore(_) | Intent::DeleteFound(_)) => Input::Nothing(Intent::Undo),
         Some(_) => Input::Direction { finishes: false },
     };
     Ok(ChangeKeys::new(Task::Undo, &record.subject, input).into())
@@ -113,7 +124,18 @@ fn restore(model: &Model, task: Task) -> Result<Opening, Refusal> {
 
 impl ChangeKeys {
     fn new(task: Task, subject: impl Into<String>, input: Input) -> Self {
-        Self { task, subject: subject.into(), input, proposal: None }
+        Self { task, subject: subject.into(), input, proposal: None, agents: Vec::new(), left_out: Vec::new() }
+    }
+
+    pub(crate) fn of_found(search: &str, found: Vec<Found>, agents: Vec<OwnAgent>, left_out: Vec<String>) -> Self {
+        let input = Input::Nothing(Intent::DeleteFound(Arc::new(found)));
+        Self { agents, left_out, ..Self::new(Task::DeleteFound, search, input) }
+    }
+
+    /// The state of each agent that is not reached yet. The dialog itself shows that of a single agent.
+    fn agent_lines(&self, view: &DialogView<'_>) -> Vec<Line> {
+        let missing = self.agents.iter().filter(|agent| self.agents.len() > 1 && agent.address().is_none());
+        missing.flat_map(|agent| agent.labelled_lines(view, agent.node())).collect()
     }
 
     /// The intent that the dialog's input describes, or else the objection to that input.
@@ -145,7 +167,7 @@ impl ChangeKeys {
 
     fn input_lines(&self, view: &DialogView<'_>) -> Vec<Line> {
         match &self.input {
-            Input::Nothing(_) => Vec::new(),
+            Input::Nothing(_) => self.agent_lines(view),
             Input::Target(to) => vec![view.field(t!("To"), to, NAME)],
             Input::File(file) => vec![view.field(t!("File"), file, NAME)],
             Input::Direction { finishes } => {
@@ -160,6 +182,9 @@ impl ChangeKeys {
             (Some(Ok(proposal)), _) => {
                 let mut sentences = proposal.sentences();
                 sentences.extend(self.other_datacenter(view.model()));
+                let left_out = self.left_out.iter().map(String::as_str);
+                let note = || (Mark::Warning, t!("Left out: {reasons}.", reasons = first_names(left_out, REASONS_MAX)));
+                sentences.extend((!self.left_out.is_empty()).then(note));
                 sentences
             }
             (Some(Err(why)), _) => vec![(Mark::Failed, why.clone())],
@@ -233,6 +258,18 @@ impl DialogAction for ChangeKeys {
         }
     }
 
+    fn own_agents(&self) -> Vec<&OwnAgent> {
+        self.agents.iter().collect()
+    }
+
+    fn own_agents_mut(&mut self) -> Vec<&mut OwnAgent> {
+        self.agents.iter_mut().collect()
+    }
+
+    fn has_several_targets(&self) -> bool {
+        matches!(&self.input, Input::Nothing(Intent::Delete(names)) if names.len() > 1)
+    }
+
     fn has_target(&self) -> bool {
         self.proposal().is_some_and(|proposal| proposal.counts.total() > 0)
     }
@@ -282,7 +319,7 @@ impl DialogAction for ChangeKeys {
                 let flags = format!("-index={} -preview-index={}", restore.to_index, restore.preview_index);
                 Shell { program: "agent", ..shell }.command("kv restore", &(flags + &restore.keys.arguments()))
             }
-            Intent::Copy { .. } | Intent::Undo | Intent::Finish => None,
+            Intent::DeleteFound(_) | Intent::Copy { .. } | Intent::Undo | Intent::Finish => None,
         }
     }
 
@@ -291,6 +328,10 @@ impl DialogAction for ChangeKeys {
             Intent::Finish => model.cluster.private.keys.undo.as_ref()?.interrupted.clone()?,
             intent => intent,
         };
-        Some(Plan::Apply(Application::new(self.subject().to_owned(), intent, self.proposal()?.clone())))
+        let mut proposal = self.proposal()?.clone();
+        for agent in &self.agents {
+            Arc::make_mut(&mut proposal).agents.insert(agent.node().to_owned(), agent.address()?.to_owned());
+        }
+        Some(Plan::Apply(Application::new(self.subject().to_owned(), intent, proposal)))
     }
 }
