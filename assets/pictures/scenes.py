@@ -77,6 +77,24 @@ def failing_check(cluster: Shop) -> str:
         return terminal.picture("Instances of payments-api", "x7k2 .* critical", "503 Service", "postgres-orders:5432")
 
 
+def rollout(cluster: Shop) -> str:
+    node = {"Node": "pool-1", "Address": "10.0.3.1"}
+    try:
+        for number in range(30):
+            name = f"checkout-{number}"
+            service = {"ID": name, "Service": "checkout", "Meta": {"version": "2.4.1" if number < 9 else "2.4.0"}}
+            check = {"Name": name, "ServiceID": name, "Status": "critical" if number == 8 else "passing"}
+            cluster.put("catalog/register", node | {"Service": service, "Check": check})
+        with connected(cluster, 15) as terminal:
+            terminal.run("checkout")
+            terminal.shows("Instances of checkout +30")
+            terminal.press("Enter", "z")
+            terminal.run("group meta.version")
+            return terminal.picture(r"2\.4\.0 +21 of 30", r"2\.4\.1 +9 of 30 .* 8 passing  1 critical")
+    finally:
+        cluster.put("catalog/deregister", node)
+
+
 def drain(cluster: Shop) -> str:
     with connected(cluster, 25) as terminal:
         terminal.press("2")
@@ -245,6 +263,6 @@ SCENES: dict[str, Callable[[Shop], str]] = {
     scene.__name__.replace("_", "-"): scene
     for scene in (
         *(overview, attach, failing_check, drain, log, edit_key, key_history, backup, changes, who_may, tokens),
-        *(search, apply, scripts, remove_server, restart, doctor, election, replay, recovery, console),
+        *(rollout, search, apply, scripts, remove_server, restart, doctor, election, replay, recovery, console),
     )
 }

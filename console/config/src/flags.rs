@@ -161,6 +161,12 @@ pub const FLAGS: &[Flag] = &[
         }
         Ok(())
     }),
+    flag("group", "FIELD", "one row for each value of a field, such as zone or meta.version", |options, value| {
+        if options.group.replace(value.to_owned()).is_some() {
+            bail!("is given twice; rows are grouped by one field");
+        }
+        Ok(())
+    }),
     switch("follow", "go on with new events, one a line", sets!(follow)),
     flag("snapshot", "FILE", "browse a backup; with an address, compare it and restore keys", |options, value| {
         options.snapshot = Some(value.into());

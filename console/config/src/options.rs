@@ -36,6 +36,8 @@ pub struct Options {
     pub json: bool,
     /// The filter that selects the rows that a list verb prints.
     pub filter: Option<String>,
+    /// The field by which a verb groups the rows.
+    pub group: Option<String>,
     /// Print new events as they arrive.
     pub follow: bool,
     /// Whether the token may be sent to servers that only the member list names.

@@ -71,6 +71,38 @@ fn rows(arguments: &[&str]) -> (Option<i32>, Vec<Value>) {
 }
 
 #[test]
+fn a_list_is_grouped_by_any_of_its_fields() {
+    simulate!();
+    let (code, text) = run(&["get", "instances", "--group", "tag"]);
+    assert_eq!((code, text.as_str()), (Some(0), "TAG  COUNT   STATUS\nv1   2 of 2  1 passing, 1 critical\n"));
+    let (code, groups) = rows(&["get", "members", "--group", "type", "--filter", "srv-1 or srv-3"]);
+    let filter = "type==server srv-1 or type==server srv-3";
+    let servers = json!({"value": "server", "count": 2, "status": {"alive": 1, "failed": 1}, "filter": filter});
+    assert_eq!((code, groups), (Some(2), vec![servers]));
+    for (arguments, expected) in [
+        (&["get", "members", "--group", "rack"][..], "unknown field \"rack\"; the fields are node, address"),
+        (&["get", "events", "--group", "kind", "--follow"], "cannot be combined with --follow"),
+        (&["status", "--group", "zone"], "--group is for"),
+    ] {
+        let (code, text) = run(arguments);
+        assert!(code == Some(1) && text.contains(expected), "{arguments:?}: {text}");
+    }
+}
+
+#[test]
+fn members_need_the_catalog_only_for_its_fields() {
+    simulate!();
+    let fake = FakeAgent::new(|request: &Request| match request.path() {
+        "/v1/catalog/nodes" => status(500, "No cluster leader"),
+        _ => cluster(request),
+    });
+    let code = |more: &[&str]| run_without_terminal(&[], &[&["members", "--addr", &fake.address], more].concat()).0;
+    assert_eq!(code(&["--filter", "status=alive"]), Some(0));
+    assert_eq!(code(&["--filter", "zone=b"]), Some(1));
+    assert_eq!(code(&["--group", "meta.rack"]), Some(1));
+}
+
+#[test]
 fn members_are_an_aligned_table_and_json() {
     simulate!();
     let (code, text) = run(&["members"]);

@@ -57,6 +57,9 @@ impl Verb {
         if options.filter.is_some() && !self.flags.contains(&"filter") {
             bail!("--filter is for the lists of console get");
         }
+        if options.group.is_some() && !self.flags.contains(&"group") {
+            bail!("--group is for the lists of console get");
+        }
         options.check_verb(self.name)
     }
 }
@@ -111,9 +114,9 @@ pub fn verbs() -> impl Iterator<Item = Verb> {
         let verb = kind.verb?;
         let flags = match (kind.list, verb.past) {
             (None, _) => SCRIPT,
-            (Some(_), None) => &["addr", "json", "filter"],
-            (Some(_), Some(PastRows::Recording)) => &["addr", "json", "filter", "recording"],
-            (Some(_), Some(PastRows::EventLog)) => &["addr", "json", "filter", "recording", "follow"],
+            (Some(_), None) => &["addr", "json", "filter", "group"],
+            (Some(_), Some(PastRows::Recording)) => &["addr", "json", "filter", "group", "recording"],
+            (Some(_), Some(PastRows::EventLog)) => &["addr", "json", "filter", "group", "recording", "follow"],
         };
         let run = Run::List(kind, verb);
         Some(Verb { name: verb.name, group: Group::Lists, arguments: "", help: verb.help, flags, run })
@@ -176,7 +179,7 @@ const VERBS: &[Verb] = &[
         group: Group::State,
         arguments: "KIND",
         help: "list members, services, events, tokens and more",
-        flags: &["addr", "json", "filter"],
+        flags: &["addr", "json", "filter", "group"],
         run: Run::Function(|_| bail!("get needs the kind of list, such as members; see console get --help")),
     },
     Verb {
@@ -520,13 +523,16 @@ fn refuse_demo(_: &Options) -> Result<ExitCode> {
 
 fn print_list(kind: &'static ObjectKind, verb: ListVerb, options: &Options) -> Result<ExitCode> {
     let filter = options.filter.as_deref().map(tables::parse_filter).transpose()?.unwrap_or_default();
+    if options.follow && options.group.is_some() {
+        bail!("--group counts the rows once, so it cannot be combined with --follow");
+    }
     let target = target(options)?;
     let recordings = replay::directories(options);
     if options.follow && verb.past == Some(PastRows::EventLog) {
         events::follow_events(&target, &recordings, filter, options.json)?;
         return Ok(ExitCode::SUCCESS);
     }
-    Ok(print_report(tables::report(&target, kind, verb, &recordings, filter, options.json)?))
+    Ok(print_report(tables::report(&target, kind, verb, &recordings, filter, options.group.as_deref(), options.json)?))
 }
 
 fn print_report(report: status::Report) -> ExitCode {

@@ -53,6 +53,18 @@ fn check_fields(model: &Model, kind: &'static ObjectKind) -> Result<()> {
     bail!("--filter matches no row, and has the unknown field {field:?}; the fields are {fields}")
 }
 
+/// Fails if the list is grouped by a field that it lacks.
+pub(crate) fn check_grouping(model: &Model, kind: &'static ObjectKind) -> Result<()> {
+    let Some(list) = kind.list else { return Ok(()) };
+    let fields = list.fields(model);
+    match list.settings(model).grouped_by() {
+        Some(field) if fields.selector(field).is_none() => {
+            bail!("--group has the unknown field {field:?}; the fields are {}", usual_names(&fields.all).join(", "))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Reports a list once. `recordings` may know elections and events that the agent
 /// does not report.
 pub fn report(
@@ -61,11 +73,12 @@ pub fn report(
     verb: ListVerb,
     recordings: &[PathBuf],
     filter: Filter,
+    group: Option<&str>,
     is_json: bool,
 ) -> Result<Report> {
     let (observer, is_whole) = match verb.past {
         Some(PastRows::EventLog) => observe_events(target, recordings)?,
-        _ => (Observer::list(target, kind, &filter)?, true),
+        _ => (Observer::grouped_list(target, kind, &filter, group)?, true),
     };
     let mut model = observer.model;
     let status_code = exit_code(model.cluster.verdict());
@@ -86,10 +99,12 @@ pub fn report(
     {
         model = recorded;
     }
+    headless::set_grouping(&mut model, kind, group);
     headless::arrange(&mut model, kind);
     // The fields that are named after data, such as voters, are known once the rows are arranged.
     set_filter(&mut model, kind, filter)?;
     check_fields(&model, kind)?;
+    check_grouping(&model, kind)?;
     let mut text = export::of_kind(&model, kind, format(is_json)).unwrap_or_default();
     let mut code = if is_whole { (verb.exit_code)(&model, status_code) } else { 2 };
     match refused.map(Source::permission).or_else(|| (verb.missing_permission)(&model)) {

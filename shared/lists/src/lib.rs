@@ -8,6 +8,7 @@ pub mod check_output;
 pub mod field;
 pub mod filter;
 pub mod health;
+pub mod locality;
 pub mod order;
 pub mod rows;
 pub mod shown;

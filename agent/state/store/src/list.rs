@@ -247,6 +247,7 @@ impl ListedNode {
             id: self.node.as_ref().map(|node| &*node.fields.id),
             presence: self.status.map_or(Presence::NoAgent, member),
             meta: self.node.as_ref().map(|node| &node.fields.meta),
+            locality: self.node.as_ref().and_then(|node| node.fields.locality.as_deref()),
             checks: Some(self.checks.into()),
             ..NodeRow::default()
         }
@@ -318,6 +319,7 @@ pub fn instance_row<'a>(node: &'a Node, service: &'a Service, checks: &'a dyn Ch
         tags: &service.tags,
         meta: Some(&service.meta),
         node_meta: Some(&node.meta),
+        locality: service.options.locality.as_deref().or(node.locality.as_deref()),
         checks,
     }
 }

@@ -61,6 +61,16 @@ impl Observer {
     /// Connects, and returns with the whole list of a kind, or once a request for it was refused. Requests only what
     /// the list and its filter need.
     pub fn list(target: &Target, kind: &'static ObjectKind, filter: &Filter) -> Result<Self> {
+        Self::grouped_list(target, kind, filter, None)
+    }
+
+    /// Like [`Self::list`], and groups the rows if a field is given.
+    pub fn grouped_list(
+        target: &Target,
+        kind: &'static ObjectKind,
+        filter: &Filter,
+        group: Option<&str>,
+    ) -> Result<Self> {
         let purpose = match kind {
             _ if kind.sources.contains(&Source::Services) => CatalogPurpose::ServicesOnce,
             _ if kind.request.is_some() => CatalogPurpose::None,
@@ -70,6 +80,7 @@ impl Observer {
         let discover = if purpose == CatalogPurpose::Display { target.discover } else { Discover::Off };
         let target = Target { agents: target.agents.clone(), discover };
         let mut observer = Self::new(&target, kind.screen, purpose)?;
+        headless::set_grouping(&mut observer.model, kind, group);
         headless::set_filter(&mut observer.model, kind, filter.clone());
         observer.await_screen(DEADLINE)?;
         observer.wait(Instant::now() + LIST_TIMEOUT, |observer| observer.is_list_decided(kind))?;

@@ -301,7 +301,7 @@ fn tokens_values_and_keys_are_never_recorded() {
         meta: Some(BTreeMap::from([("db_password".to_owned(), secrets[7].to_owned())])),
         ..EntryService::default()
     };
-    let node = EntryNode { node: "srv-1".into(), address: "172.20.20.10".into(), meta: None };
+    let node = EntryNode { node: "srv-1".into(), address: "172.20.20.10".into(), ..EntryNode::default() };
     let entries = vec![InstanceEntry { node, service, checks: None }];
     live.polled(64_000, Polled::Instances { service: "web".into(), entries });
     let mut recorder = recorder(directory.path(), 0);

@@ -9,7 +9,7 @@ use super::observe::{Observations, Statement, Table};
 
 type Falsification = (Kind, fn(&mut Observations));
 
-const FALSIFICATIONS: [Falsification; 25] = [
+const FALSIFICATIONS: [Falsification; 28] = [
     (Kind::VerbFails, |seen| seen.impacts[0].services.code = Some(1)),
     (Kind::MissingRow, |seen| drop(members(seen).rows.pop())),
     (Kind::InventedRow, |seen| set(&mut members(seen).rows[0], "node", "ghost")),
@@ -42,6 +42,10 @@ const FALSIFICATIONS: [Falsification; 25] = [
         seen.statements.push(Statement { place: "doctor", subject: "srv-1".to_owned(), text, is_warning: false });
     }),
     (Kind::MissingStatement, |seen| seen.statements.clear()),
+    // The groups.
+    (Kind::MissingRow, |seen| drop(seen.groups[0].of_verb.rows.pop())),
+    (Kind::WrongCell, |seen| set(&mut seen.groups[2].on_screen.rows[0], "status", "{}")),
+    (Kind::WrongCount, |seen| seen.groups[1].opened.iter_mut().for_each(String::clear)),
     // The pages.
     (Kind::WrongCell, |seen| set(&mut page_of_services(seen)[0], "state", "passing")),
     (Kind::WrongOrder, |seen| page_of_services(seen).reverse()),

@@ -223,6 +223,8 @@ impl Draft {
         if self.rng.random_bool(0.7) {
             meta.extend(pair("external-node", "true"));
         }
+        // Zones that differ only in case are two groups, and some nodes have none.
+        meta.extend(["a", "b", "B"].get(self.nodes.len() % 4).map(|zone| pair("zone", zone)).unwrap_or_default());
         let address = self.address(self.nodes.len());
         self.nodes.push(Node { name: name.to_owned(), address, meta });
     }

@@ -10,6 +10,7 @@ mod console;
 mod control;
 mod details;
 mod draw;
+mod groups;
 mod lists;
 mod model;
 mod observe;

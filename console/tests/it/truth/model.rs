@@ -204,6 +204,11 @@ impl Truth {
         services
     }
 
+    /// Returns the zone of a node, which is empty if it has none.
+    pub(super) fn zone(&self, node: &str) -> &str {
+        self.nodes[node].meta.get("zone").map_or("", String::as_str)
+    }
+
     pub(super) fn address(&self, node: &str) -> &str {
         &self.nodes[node].address
     }

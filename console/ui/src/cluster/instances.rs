@@ -193,6 +193,7 @@ mod tests {
             tags: Vec::new(),
             meta: BTreeMap::new(),
             node_meta: BTreeMap::new(),
+            locality: None,
             weights: (1, 1),
             tag_override: false,
             checks: vec![InstanceCheck {

@@ -76,6 +76,8 @@ pub struct Members {
     /// The displayed pool has agents of several programs or versions.
     pub is_mixed: bool,
     pub has_quorate_servers: bool,
+    /// Derived: whether a node of the catalog names its zone.
+    pub has_zones: bool,
 }
 
 impl Default for Members {
@@ -94,6 +96,7 @@ impl Default for Members {
             late: Unregistered::default(),
             is_mixed: false,
             has_quorate_servers: false,
+            has_zones: false,
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Services of the datacenter and the state of the service table. The checks are always current: they give the health,
 //! and the instances that have any. All instances are requested only while a screen needs them.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use shared_lists::health::{Health, HealthCounts};
@@ -99,6 +99,15 @@ pub struct Services {
     pub are_sidecars_folded: bool,
     /// Derived: the services that a filter about nodes admits, each with the instances that it selects.
     pub selection: Option<HashMap<String, HealthCounts>>,
+    /// Derived: where the instances of each service run, while a column, the filter or the grouping needs that.
+    pub localities: HashMap<String, Localities>,
+}
+
+/// The zones and regions of a service's instances. An empty name stands for the instances without one.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Localities {
+    pub zones: BTreeSet<String>,
+    pub regions: BTreeSet<String>,
 }
 
 impl Services {

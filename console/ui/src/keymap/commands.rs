@@ -15,7 +15,7 @@ use crate::messages::field::Field;
 use crate::messages::lookup::Lookup;
 use crate::messages::{Action, CopyFormat, Screen, TimeStep, Zoom};
 use crate::model::Model;
-use crate::model::kind::ObjectKind;
+use crate::model::kind::{ObjectKind, groups};
 use crate::model::screens::{self, SCREENS, ScreenRow};
 use crate::subjects::{actions, target};
 
@@ -91,6 +91,8 @@ pub enum Argument {
     Target,
     Address,
     Filter,
+    /// A field of the focused list.
+    Field,
     Context,
     Datacenter,
     /// Free text of this form.
@@ -120,6 +122,7 @@ impl Command {
             (None, Argument::Target) => t!("node, service, status"),
             (None, Argument::Address) => t!("addresses"),
             (None, Argument::Filter) => t!("text"),
+            (None, Argument::Field) => t!("field"),
             (None, Argument::Context | Argument::Datacenter) => t!("name"),
         };
         format!("{} <{takes}>", self.name)
@@ -151,6 +154,10 @@ impl Command {
             }
             Run::Action(Action::Datacenter) => {
                 return Some(format!("console --datacenter {}", quoted(self.argument.as_deref().unwrap_or("NAME"))));
+            }
+            Run::Action(Action::Group) => {
+                let field = quoted(self.argument.as_deref().unwrap_or("FIELD"));
+                return Some(format!("console get {} --group {field}", model.focused().original().verb?.name));
             }
             Run::Action(Action::Versions) => return Some("agent kv history KEY".to_owned()),
             Run::Action(Action::FolderHistory) => return Some("agent kv history -recurse FOLDER".to_owned()),
@@ -331,6 +338,7 @@ pub(super) fn takes(action: Action) -> Argument {
         ) => Argument::None,
         Action::OpenDialog(_) | Action::Demo(_) => Argument::Node,
         Action::FilterOpen => Argument::Filter,
+        Action::Group => Argument::Field,
         Action::Datacenter => Argument::Datacenter,
         _ => Argument::None,
     }
@@ -445,6 +453,7 @@ fn with_arguments(model: &Model, command: &Command, text: &str) -> Vec<Command> 
             let row = |it: &Field| Command { help: it.value.clone(), ..with(it.label.clone()) };
             return found.into_iter().map(row).collect();
         }
+        Argument::Field => Box::new(fields(model, text).into_iter()),
         Argument::Node => Box::new(nodes(model, command.run)),
         Argument::Target => Box::new(targets(model)),
         Argument::Context => Box::new(model.setup.preferences.contexts.iter().cloned()),
@@ -453,6 +462,17 @@ fn with_arguments(model: &Model, command: &Command, text: &str) -> Vec<Command> 
         candidates.filter(|name| name.to_lowercase().contains(&lower)).take(ARGUMENTS_MAX).collect();
     found.sort_by_key(|name| (!name.eq_ignore_ascii_case(text), !name.to_lowercase().starts_with(&lower)));
     found.into_iter().map(with).collect()
+}
+
+/// The fields of the focused list. A typed key of metadata that no row has yet is one too, as before a rollout.
+fn fields(model: &Model, typed: &str) -> Vec<String> {
+    let kind = model.focused();
+    let mut names = groups::field_names(model, kind);
+    let is_field = kind.list.is_some_and(|list| list.fields(model).selector(typed).is_some());
+    if is_field && !names.iter().any(|name| name.to_lowercase().starts_with(&typed.to_lowercase())) {
+        names.push(typed.to_owned());
+    }
+    names
 }
 
 /// Nodes to which an operation applies.

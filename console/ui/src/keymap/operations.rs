@@ -116,9 +116,9 @@ pub(super) const OPERATIONS: &[Binding] = &[
         valid: Valid::Reading(KeySet::KeyValues),
     },
     Binding {
-        keys: "m",
-        presses: &[c('m', Action::Mark)],
-        help: "mark the row for the next action",
+        keys: "m *",
+        presses: &[c('m', Action::Mark), c('*', Action::MarkAll)],
+        help: "mark the row for the next action, mark all shown rows",
         footer: None,
         group: Group::View,
         valid: Valid::Reading(KeySet::Filter),

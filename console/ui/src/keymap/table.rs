@@ -214,6 +214,14 @@ const VIEWING: &[Binding] = &[
         valid: Valid::On(KeySet::Sort),
     },
     Binding {
+        keys: "#",
+        presses: &[c('#', Action::Group)],
+        help: "group the rows by a field",
+        footer: None,
+        group: Group::View,
+        valid: Valid::On(KeySet::Filter),
+    },
+    Binding {
         keys: "c",
         presses: &[c('c', Action::Columns)],
         help: "choose the columns",

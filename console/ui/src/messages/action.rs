@@ -42,6 +42,8 @@ pub enum Action {
     Columns,
     /// Opens or closes the menu of file formats.
     Export,
+    /// Lists the fields by which the rows can be grouped.
+    Group,
     NextSort,
     ReverseSort,
     Freeze,
@@ -77,6 +79,8 @@ pub enum Action {
     Json,
     /// Marks the selected row for the next operation, or removes its mark.
     Mark,
+    /// Marks all rows that the filter admits, or removes their marks if all have one.
+    MarkAll,
     /// Opens the dialog of an operation, such as a join or an export of keys.
     OpenDialog(OperationKind),
     Dialog(DialogKey),

@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use shared_api::health::HealthCheck;
+use shared_api::service_options::Locality;
 use shared_go::addr::host_optional_port;
 use shared_i18n::t;
 use shared_lists::check_output;
@@ -65,6 +66,9 @@ pub struct Instance {
     pub meta: BTreeMap<String, String>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub node_meta: BTreeMap<String, String>,
+    /// The locality of the instance, or else that of its node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub locality: Option<Box<Locality>>,
     /// DNS weights while passing and while warning.
     pub weights: (u64, u64),
     pub tag_override: bool,
@@ -160,6 +164,7 @@ impl From<InstanceEntry> for Instance {
             tags: service.tags.unwrap_or_default(),
             meta: service.meta.unwrap_or_default(),
             node_meta: node.meta.unwrap_or_default(),
+            locality: service.locality.or(node.locality),
             weights: (service.weights.passing, service.weights.warning),
             tag_override: service.enable_tag_override,
             checks: checks.unwrap_or_default().into_iter().map(InstanceCheck::from).collect(),

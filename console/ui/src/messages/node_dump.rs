@@ -40,7 +40,7 @@ impl NodeDump {
     pub fn into_registrations(self) -> BTreeMap<String, Registrations> {
         let mut by_service: BTreeMap<String, Vec<Instance>> = BTreeMap::new();
         for DumpedNode { node, address, services, checks } in self.0.into_iter().flatten() {
-            let node = EntryNode { node, address, meta: None };
+            let node = EntryNode { node, address, ..EntryNode::default() };
             let mut checks = by_instance(checks.unwrap_or_default());
             for DumpedService { service, registration } in services.into_iter().flatten() {
                 let checks = checks.remove(&registration.id).unwrap_or_default();

@@ -14,6 +14,7 @@ use shared_api::coordinate::CoordinateEntry;
 use shared_api::health::HealthCheck;
 use shared_api::kv::KvPair;
 use shared_api::operator::{AutopilotConfiguration, OperatorHealth, RaftConfiguration, RaftServer};
+use shared_api::service_options::Locality;
 use shared_events::{CheckState, Event};
 use shared_time::WallTime;
 
@@ -201,6 +202,8 @@ pub struct EntryNode {
     pub address: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub meta: Option<BTreeMap<String, String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub locality: Option<Box<Locality>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -212,6 +215,8 @@ pub struct EntryService {
     pub address: String,
     pub port: u64,
     pub meta: Option<BTreeMap<String, String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub locality: Option<Box<Locality>>,
     pub weights: EntryWeights,
     pub enable_tag_override: bool,
 }

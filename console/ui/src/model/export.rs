@@ -1,8 +1,9 @@
 //! The focused list as text, JSON or CSV: the chosen columns of the rows that the filter admits, in their order.
+//! A grouped list is exported as its groups.
 
 use std::borrow::Cow;
 
-use serde_json::{Map, Number, Value as Json};
+use serde_json::{Map, Number, Value as Json, json};
 use shared_go::addr::host_optional_port;
 use shared_lists::value::{Value, pairs};
 use shared_text::format;
@@ -10,6 +11,7 @@ use shared_text::format;
 use super::Model;
 use super::kind::ObjectKind;
 use super::kind::column::cell_text;
+use super::kind::groups::{self, Group};
 use super::kind::lists::List;
 use crate::text::text_width;
 
@@ -60,8 +62,42 @@ pub fn text(model: &Model, format: Format) -> Option<String> {
 
 /// The list of a kind in this format, whether or not its pane has the focus.
 pub fn of_kind(model: &Model, kind: &'static ObjectKind, format: Format) -> Option<String> {
-    let text = of_list(model, kind, format).or_else(|| Some(sheet((kind.sheet)(model)?, format)))?;
+    let text = of_groups(model, kind, format).or_else(|| of_list(model, kind, format));
+    let text = text.or_else(|| Some(sheet((kind.sheet)(model)?, format)))?;
     Some(format::clean_document(&text))
+}
+
+fn of_groups(model: &Model, kind: &'static ObjectKind, format: Format) -> Option<String> {
+    let settings = kind.list?.settings(model);
+    let field = settings.grouped_by()?;
+    let groups = groups::of(model, kind)?;
+    let statuses = |group: &Group| {
+        let counts: Vec<String> = group.statuses.iter().map(|it| format!("{} {}", it.count, it.word)).collect();
+        counts.join(", ")
+    };
+    Some(match format {
+        Format::Text => {
+            let has_statuses = groups.iter().any(|group| !group.statuses.is_empty());
+            let head =
+                [field.to_uppercase().as_str(), "COUNT", if has_statuses { "STATUS" } else { "" }].map(clean).to_vec();
+            let row =
+                |group: &Group| vec![group.text(), format!("{} of {}", group.count, group.total), statuses(group)];
+            text_width::table(&std::iter::once(head).chain(groups.iter().map(row)).collect::<Vec<_>>())
+        }
+        Format::Csv => {
+            let row = |group: &Group| vec![group.value.clone(), group.count.to_string(), statuses(group)];
+            sheet((&["value", "count", "status"], groups.iter().map(row).collect()), format)
+        }
+        Format::Json => {
+            let object = |group: &Group| {
+                let value = Some(group.value.as_str()).filter(|value| !matches!(*value, "" | "?"));
+                let status: Map<_, _> = group.statuses.iter().map(|it| (it.word.clone(), it.count.into())).collect();
+                let filter = group.filter(field, &settings.filter.text);
+                json!({"value": value, "count": group.count, "status": status, "filter": filter})
+            };
+            format!("{:#}\n", groups.iter().map(object).collect::<Json>())
+        }
+    })
 }
 
 fn sheet((names, rows): Sheet, format: Format) -> String {
@@ -90,8 +126,9 @@ fn columns(model: &Model, list: &dyn List) -> Vec<usize> {
 
 /// The marked rows, or all if none is marked.
 fn positions(model: &Model, list: &dyn List) -> impl Iterator<Item = usize> {
-    let has_marks = !list.marked_ids(model).is_empty();
-    (0..list.len(model)).filter(move |at| !has_marks || list.is_marked(model, *at))
+    let marked = list.marked_positions(model);
+    let all = if marked.is_empty() { 0..list.len(model) } else { 0..0 };
+    marked.into_iter().chain(all)
 }
 
 /// The selected row with all its columns.

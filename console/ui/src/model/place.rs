@@ -7,10 +7,11 @@ use shared_cluster::timeline::Span;
 use shared_time::WallTime;
 
 use super::kind::ObjectKind;
+use super::kind::groups::GroupTable;
 use super::kind::object::{Arrival, Hop};
 use super::palette::Palette;
-use crate::messages::Screen;
 use crate::messages::object::ObjectRef;
+use crate::messages::{KindId, Screen};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Place {
@@ -26,6 +27,8 @@ pub struct Place {
     pub link: Option<ObjectRef>,
     /// The focused pane of each screen; the first one by default.
     pub focus: BTreeMap<Screen, &'static ObjectKind>,
+    /// The groups of the lists that are grouped.
+    pub groups: BTreeMap<KindId, GroupTable>,
     pub overlay: Overlay,
     pub palette: Palette,
     /// Scroll offset of the overlay in lines.

@@ -107,6 +107,10 @@ pub(crate) fn polled(cluster: &mut Cluster, agent: AgentId, at: WallTime, polled
             if response.kind == KindId::AllInstances {
                 cluster.services.table.invalidate();
             }
+            // Members have their metadata from the catalog.
+            if response.kind == KindId::CatalogNodes {
+                cluster.members.table.invalidate();
+            }
             cluster.resources.set(response);
         }
         Polled::View(view) => compare::reported(cluster, agent, at, *view),

@@ -16,9 +16,9 @@ use super::filter_line;
 use super::{placeholder, short_names};
 use crate::messages::{Action, Screen};
 use crate::model::Model;
-use crate::model::kind::ObjectKind;
 use crate::model::kind::column::{Emphasis, Heading, cell_text};
 use crate::model::kind::lists::List;
+use crate::model::kind::{ObjectKind, groups};
 use crate::model::scene::Scene;
 use crate::text::text_width;
 use crate::widget::table::{Cell, Column, Lead, Table};
@@ -38,6 +38,9 @@ const SEARCHED_ROWS_MAX: usize = 500;
 pub(crate) fn draw(scene: Scene<'_>, kind: &'static ObjectKind, area: Rect, buf: &mut Buffer) {
     let Some(list) = kind.list else { return };
     let model = scene.model;
+    if let Some(shown) = groups::shown(model, kind) {
+        return super::groups::draw(scene, kind, shown, area, buf);
+    }
     let theme = scene.theme;
     let has_header = kind.pane.has_header;
     let (top, selected) = list.position(model);
@@ -46,7 +49,9 @@ pub(crate) fn draw(scene: Scene<'_>, kind: &'static ObjectKind, area: Rect, buf:
     if visible.is_empty() && list.total(model) > 0 {
         return placeholder::draw(scene, area, t!("no row matches the filter"), buf);
     }
-    let has_lead = visible.clone().any(|at| list.row_mark(model, at).is_some() || list.is_marked(model, at));
+    let marked = list.marked_positions(model);
+    let is_marked = |at: usize| marked.binary_search(&at).is_ok();
+    let has_lead = visible.clone().any(|at| list.row_mark(model, at).is_some() || is_marked(at));
     let mut columns = columns(scene, kind, &visible, true);
     let table = |columns: &[Shown<'_>]| -> Vec<Column> { columns.iter().map(|it| it.column.clone()).collect() };
     let fits = |columns: &[Column]| Table { theme, columns, marked: has_lead, focused: false }.fits(area.width);
@@ -77,7 +82,7 @@ pub(crate) fn draw(scene: Scene<'_>, kind: &'static ObjectKind, area: Rect, buf:
         let mut lead = Lead { mark: known(model, kind, list.row_mark(model, at)), selected: selected == Some(at) };
         let cell = |column: usize| columns[column].cell(scene, kind, list, at, at - visible.start, fit.width(column));
         let start = line;
-        if list.is_marked(model, at) {
+        if is_marked(at) {
             table.star(row(body, line), buf);
         }
         let Some(lines) = lines(at) else {
@@ -107,7 +112,7 @@ pub(crate) fn draw(scene: Scene<'_>, kind: &'static ObjectKind, area: Rect, buf:
 
 /// The mark to show for one that the data give. Without a leader no failure reaches the catalog, so it is unknown
 /// whether a check still passes.
-fn known(model: &Model, kind: &ObjectKind, mark: Option<Mark>) -> Option<Mark> {
+pub(super) fn known(model: &Model, kind: &ObjectKind, mark: Option<Mark>) -> Option<Mark> {
     let is_outdated = mark == Some(Mark::Good) && kind.screen == Screen::Services && model.cluster.is_catalog_frozen();
     if is_outdated { Some(Mark::Unknown) } else { mark }
 }
@@ -271,7 +276,7 @@ impl<'a> Shown<'a> {
     }
 }
 
-/// `   by status ▲`, if the rows are sorted by a column. A remark on rows that ACLs hide comes first, and the filter
+/// `   by status ▲`, if the rows are sorted by a column, or their grouping. A remark on rows that ACLs hide comes first, and the filter
 /// follows in panes without a line for it.
 pub(crate) fn order(scene: Scene<'_>, kind: &'static ObjectKind) -> Vec<Piece<'static>> {
     let model = scene.model;
@@ -289,6 +294,9 @@ pub(crate) fn order(scene: Scene<'_>, kind: &'static ObjectKind) -> Vec<Piece<'s
         pieces.push(piece(text, theme.mark(Mark::Warning)));
     }
     match list.sort(model) {
+        _ if let Some(field) = settings.grouped_by() => {
+            pieces.push(piece(format!("   {}", t!("grouped by {field}", field)), theme.part(Part::Text)));
+        }
         Some(column) => {
             let order = t!("by {column} {arrow}", column = list.name(model, column), arrow);
             pieces.push(piece(format!("   {order}"), theme.part(Part::Text)));

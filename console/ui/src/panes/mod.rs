@@ -3,6 +3,7 @@
 pub(crate) mod detail_page;
 mod difference;
 pub(crate) mod filter_line;
+pub(crate) mod groups;
 pub(crate) mod links;
 pub(crate) mod list;
 pub mod navigation;

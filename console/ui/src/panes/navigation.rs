@@ -3,7 +3,7 @@
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
 
-use super::links;
+use super::{groups, links};
 use crate::messages::object::ObjectRef;
 use crate::messages::{Effect, Screen};
 use crate::model::Model;
@@ -147,7 +147,7 @@ pub(crate) fn open_detail(model: &mut Model) -> Vec<Effect> {
     Vec::new()
 }
 
-/// Selects an object, and clears a filter that hides it.
+/// Selects an object, and clears a filter or a grouping that hides it.
 fn reveal(model: &mut Model, target: &ObjectRef, opens_details: bool) -> Vec<Effect> {
     let kind = ObjectKind::of(target.kind);
     model.place.pinned_node = None;
@@ -156,11 +156,15 @@ fn reveal(model: &mut Model, target: &ObjectRef, opens_details: bool) -> Vec<Eff
     if !(kind.scope.is_watched)(model) {
         (kind.scope.open)(model, &target.scope);
     }
+    if target.id.is_some() {
+        groups::ungroup(model, kind);
+    }
     select(model, target, opens_details);
     let mut effects = refresh_derived(model);
     let is_missing = target.id.is_some() && kind.selected(model) != *target;
     if let Some(filter) = model.filter_mut().filter(|filter| is_missing && filter.is_active()) {
         filter.wipe();
+        kind.list.inspect(|list| list.change(model).grouping = None);
         select(model, target, opens_details);
         effects.extend(refresh_derived(model));
     }

@@ -3,7 +3,7 @@
 use std::ops::Deref;
 
 use shared_lists::field::Field;
-use shared_lists::filter::{self, TEXT_MAX};
+use shared_lists::filter::{self, Selector, TEXT_MAX};
 
 use crate::text::text_field::{Cursor, Edit};
 
@@ -28,6 +28,17 @@ pub struct Fields {
     /// The titles of the columns in lower case, with the index of their field. Some come from the data, such as the
     /// name of a voter.
     pub titles: Vec<(String, usize)>,
+}
+
+impl Fields {
+    /// Resolves the name of a field as a filter does.
+    pub fn selector(&self, name: &str) -> Option<Selector> {
+        Selector::parse(name, &self.all, &|name, at| self.is_title(name, at))
+    }
+
+    fn is_title(&self, name: &str, at: usize) -> bool {
+        self.titles.iter().any(|(title, field)| title == name && *field == at)
+    }
 }
 
 impl Deref for Filter {
@@ -90,9 +101,8 @@ impl Filter {
     }
 
     fn parse(&mut self) {
-        let Fields { all, titles } = &self.fields;
-        let is_title = |name: &str, at: usize| titles.iter().any(|(title, field)| title == name && *field == at);
-        self.parsed = filter::Filter::with_aliases(&self.text, all, &is_title);
+        let fields = &self.fields;
+        self.parsed = filter::Filter::with_aliases(&self.text, &fields.all, &|name, at| fields.is_title(name, at));
     }
 }
 

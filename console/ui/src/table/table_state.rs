@@ -19,6 +19,34 @@ pub struct TableSettings {
     pub toggled: BTreeSet<usize>,
     /// Whether long texts are wrapped over several lines.
     pub wraps: bool,
+    pub grouping: Option<Grouping>,
+}
+
+/// The division of a list into groups.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Grouping {
+    /// The name of a field, as a filter takes it.
+    pub field: String,
+    /// Set while one group is open: the text of the filter before it got the term of that group.
+    pub outer_filter: Option<String>,
+}
+
+impl Grouping {
+    pub fn by(field: &str) -> Self {
+        Self { field: field.to_owned(), outer_filter: None }
+    }
+}
+
+impl TableSettings {
+    /// The field whose groups stand in place of the rows. `None` also while one group is open.
+    pub fn grouped_by(&self) -> Option<&str> {
+        self.grouping.as_ref().filter(|it| it.outer_filter.is_none()).map(|it| it.field.as_str())
+    }
+
+    /// Whether the user asks about the rows, so that those which are folded or hidden by default count too.
+    pub fn is_queried(&self) -> bool {
+        self.filter.is_active() || self.grouping.is_some()
+    }
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -97,6 +125,7 @@ impl<K: Clone> TableState<K> {
         }
         let before = self.arranged_by.as_ref()?;
         let is_narrower = self.settings.filter.narrows(&before.filter)
+            && self.settings.grouping == before.grouping
             && (self.settings.sort, self.settings.reversed) == (before.sort, before.reversed);
         is_narrower.then(|| std::mem::take(&mut self.order))
     }

@@ -7,13 +7,14 @@ use shared_values::secret::Hidden;
 use super::{clipboard, compare, dialog, discovery, key_history, palette, reach, user_command};
 use crate::messages::connection::AgentId;
 use crate::messages::{Action, CopyFormat, DialogKey, Effect, Motion, Screen, Zoom};
+use crate::model::actions::Refusal;
 use crate::model::export::{self, Format};
 use crate::model::kind::ObjectKind;
 use crate::model::kind::lists::List;
 use crate::model::pane_layout::Layout;
 use crate::model::place::{Overlay, StatusMessage};
 use crate::model::{Model, offer};
-use crate::panes::{links, navigation, selection, status};
+use crate::panes::{groups, links, navigation, selection, status};
 use crate::subjects::answer::kind::ANSWER;
 use crate::subjects::events::kind::shown_log_mut;
 use crate::subjects::events::{self, node_log};
@@ -21,6 +22,7 @@ use crate::subjects::keys::secret;
 use crate::subjects::overview;
 use crate::subjects::raft::recovery;
 use crate::table::list::scrolled;
+use crate::table::table_state::Grouping;
 use crate::text::text_field::Edit;
 
 /// The most bytes that are copied to the clipboard, since terminals limit the length of OSC 52.
@@ -40,7 +42,15 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
     {
         return effects;
     }
+    let is_grouped = model.focused().list.is_some_and(|list| list.settings(model).grouped_by().is_some());
     match action {
+        _ if is_grouped && model.activity.dialog.is_none() && needs_row(action) => {
+            return status::reject(model, Refusal::Grouped.to_string());
+        }
+        Action::Open if is_grouped => {
+            show(model, Overlay::None);
+            groups::open(model);
+        }
         Action::Show(Screen::Changes) => crate::subjects::events::kind::show_changes(model),
         Action::Show(screen) => navigation::show_screen(model, screen),
         Action::ShowCompare => {
@@ -66,6 +76,8 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
         | Action::ReverseSort
         | Action::Columns
         | Action::Export => return change_list(model, action),
+        Action::Group if focused_list(model).is_none() => {}
+        Action::Group => palette::open(model, "group "),
         Action::Copy(format) => return copy(model, format),
         Action::Freeze if shown_log_mut(model).is_following() => shown_log_mut(model).freeze(),
         Action::Freeze | Action::Follow => shown_log_mut(model).follow(),
@@ -95,6 +107,7 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
         }
         Action::OpenDialog(kind) => return dialog::open(model, kind),
         Action::Mark => selection::toggle_mark(model),
+        Action::MarkAll => selection::toggle_all_marks(model),
         Action::Dialog(key) => return dialog::key(model, key),
         // These actions are handled by `update`, which knows both the present and the past.
         Action::TimeTravel(_) | Action::Play(_) | Action::Back | Action::Quit => {}
@@ -117,6 +130,26 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
         Action::Redraw => return vec![Effect::Redraw],
     }
     Vec::new()
+}
+
+/// Whether an action refers to the selected row or to the columns, neither of which a pane with groups shows. The
+/// dialogs decide that for themselves, since most take the rows of a group.
+fn needs_row(action: Action) -> bool {
+    matches!(
+        action,
+        Action::Json
+            | Action::Copy(_)
+            | Action::Log
+            | Action::Compare
+            | Action::Versions
+            | Action::Demo(_)
+            | Action::UserCommand(_)
+            | Action::FindNext
+            | Action::FindPrevious
+            | Action::NextSort
+            | Action::ReverseSort
+            | Action::Columns
+    )
 }
 
 /// Whether the list of problems must be gathered again right after this action. Gathering reads all members and checks,
@@ -186,6 +219,9 @@ fn focus_position(model: &Model) -> usize {
 fn select_row(model: &mut Model, kind: &'static ObjectKind, at: usize) {
     navigation::focus(model, kind);
     model.place.pinned_node = None;
+    if groups::go(model, Some(at), Motion::Stay) {
+        return;
+    }
     if let Some(list) = model.focused().list {
         list.select(model, at);
     }
@@ -227,8 +263,8 @@ fn go(model: &mut Model, motion: Motion) {
     }
 }
 
-/// Undoes one level: the dialog or overlay, the filter, the marks, the zoom, the inner pane, the link that was
-/// followed. Returns whether there was one.
+/// Undoes one level: the dialog or overlay, the open group, the groups, the filter, the marks, the zoom, the inner pane,
+/// the link that was followed. Returns whether there was one.
 pub(super) fn back(model: &mut Model) -> bool {
     model.place.arrival = None;
     if model.activity.dialog.is_some() {
@@ -239,6 +275,8 @@ pub(super) fn back(model: &mut Model) -> bool {
         show(model, Overlay::None);
     } else if !model.cluster.compare.attempts.is_empty() && offer::offer(model).is_some() {
         model.cluster.compare.attempts.clear();
+    } else if let Some(grouping) = grouping(model) {
+        groups::back(model, grouping);
     } else if let Some(filter) = model.filter_mut().filter(|filter| filter.open || !filter.text.is_empty()) {
         filter.open = false;
         filter.wipe();
@@ -250,6 +288,12 @@ pub(super) fn back(model: &mut Model) -> bool {
         return navigation::back(model);
     }
     true
+}
+
+/// The grouping of the focused list, unless the user is typing a filter of its groups.
+fn grouping(model: &Model) -> Option<Grouping> {
+    let grouping = model.focused().list?.settings(model).grouping.clone();
+    grouping.filter(|it| it.outer_filter.is_some() || !model.is_typing())
 }
 
 fn filter(model: &mut Model, action: Action) {

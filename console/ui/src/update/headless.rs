@@ -5,6 +5,7 @@ use crate::model::kind::{ObjectKind, lists};
 use crate::model::{Model, Setup};
 use crate::table::filter::Filter;
 use crate::table::list::SelectionMode;
+use crate::table::table_state::Grouping;
 
 /// The size that a headless model assumes, at which no value is shortened.
 const SIZE: (u16, u16) = (200, 60);
@@ -29,6 +30,13 @@ pub fn set_filter(model: &mut Model, kind: &'static ObjectKind, filter: Filter) 
         list.change(model).filter = filter;
     }
     arrange(model, kind);
+}
+
+/// Groups a list by a field. It keeps the grouping when it gets its filter.
+pub fn set_grouping(model: &mut Model, kind: &'static ObjectKind, field: Option<&str>) {
+    if let Some(list) = kind.list {
+        list.change(model).grouping = field.map(Grouping::by);
+    }
 }
 
 /// Shows the columns that scripts rely on, and brings the rows in order as before a frame.

@@ -81,6 +81,7 @@ fn copy_for_history(model: &mut Model) -> Model {
     copy.cluster.resources.forget_confidential();
     copy.cluster.event_log.view.invalidate();
     copy.place.trail.clear();
+    copy.place.groups.clear();
     copy
 }
 

@@ -11,8 +11,9 @@ use crate::keymap::{self, TABLE, Valid};
 use crate::messages::{Action, DialogKey, Effect, Msg, PaletteKey, Screen};
 use crate::model::Model;
 use crate::model::kind::ObjectKind;
+use crate::model::kind::groups::field_names;
 use crate::model::place::Overlay;
-use crate::panes::{navigation, status};
+use crate::panes::{groups, navigation, status};
 use crate::subjects::answer::kind::question_ref;
 use crate::subjects::datacenter::restore_snapshot::RestoreSnapshot;
 use crate::subjects::keys::kind::key_ref;
@@ -132,6 +133,10 @@ fn why_not(model: &Model, text: &str) -> String {
             let why = target::unavailable_reason(model, kind, argument.trim());
             why.unwrap_or_else(|| t!("{name} does not apply to {argument}", name, argument = format!("{argument:?}")))
         }
+        Some((_, Action::Group)) => {
+            let fields = field_names(model, model.focused()).join(" ");
+            t!("unknown field {field}; fields: {fields}", field = argument.trim(), fields)
+        }
         _ => t!("no command matches {text}", text = format!("{text:?}")),
     }
 }
@@ -139,6 +144,10 @@ fn why_not(model: &Model, text: &str) -> String {
 fn with_argument(model: &mut Model, action: Action, argument: &str) -> Vec<Effect> {
     match action {
         Action::Datacenter => vec![Effect::OpenDatacenter(argument.to_owned())],
+        Action::Group => {
+            groups::group(model.shown_mut(), argument);
+            Vec::new()
+        }
         Action::OpenDialog(OperationKind::Join) => {
             let mut effects = update(model, Msg::Action(action));
             effects.extend(dialog::paste(model.shown_mut(), argument));

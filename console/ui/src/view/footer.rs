@@ -15,7 +15,7 @@ use crate::keymap::{Binding, Group, Scope, TABLE, commands, user_commands};
 use crate::messages::connection::AgentKind;
 use crate::messages::effect::Discover;
 use crate::messages::{Action, DemoFault, FaultKind, Screen};
-use crate::model::kind::Open;
+use crate::model::kind::{Open, groups};
 use crate::model::place::Overlay;
 use crate::model::scene::Scene;
 use crate::model::{Model, Recording, discovery};
@@ -258,6 +258,7 @@ fn screen_keys(model: &Model, width: u16) -> Vec<Hint<'_>> {
         (Scope::General, _) => 6,
     });
     let word = |word| match word {
+        "detail" if groups::shown(model, model.focused()).is_some() => t!("rows"),
         "detail" if let Open::List(kind) = model.focused().open => (kind.words)(),
         "live" if model.setup.recording == Recording::Replay => t!("end"),
         word => translate(word),

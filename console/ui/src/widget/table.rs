@@ -47,6 +47,7 @@ impl Column {
     }
 }
 
+#[derive(Clone)]
 pub struct Cell<'a> {
     pub text: Cow<'a, str>,
     pub style: Style,

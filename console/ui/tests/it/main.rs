@@ -13,6 +13,7 @@ mod drawn_clusters;
 mod filters;
 mod first_line;
 mod forecasts;
+mod groups;
 mod hashicorp_elections;
 mod history;
 mod key_history;

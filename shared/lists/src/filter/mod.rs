@@ -1,17 +1,19 @@
-//! The filter language of all lists: `text`, `field=value`, `field~regex`, `field>bound`, their negations with `!`, a
-//! blank for *and*, `or`, and quotes around any text.
+//! The filter language of all lists: `text`, `field=value`, `field==group`, `field~regex`, `field>bound`, their
+//! negations with `!`, a blank for *and*, `or`, and quotes around any text.
 //!
 //! A filter is parsed for the fields of one list, because `x=y` is plain text unless `x` is one of them.
 
 mod bound;
+mod selector;
 mod syntax;
 mod text_test;
 
 use std::ops::Range;
 
 use self::bound::Comparison;
-pub use self::syntax::quote;
+pub use self::selector::{Selector, group_label, group_term};
 use self::syntax::{Condition, Operator, Token, Word};
+pub use self::syntax::{quote, with_term};
 use self::text_test::TextTest;
 use crate::field::{Field, Kind, Row};
 use crate::shown;
@@ -80,6 +82,8 @@ enum Test {
     /// Tests the value of one key of [`Value::Pairs`].
     Key(String, TextTest),
     Compare(Comparison),
+    /// Tests whether the row is in the group with this label.
+    Group(Selector, String),
 }
 
 impl Filter {
@@ -160,7 +164,7 @@ impl Filter {
         let parts = terms.flat_map(|term| match &term.test {
             Test::Word(word) if kind != Kind::Text && !word.equals(text) => Vec::new(),
             Test::Word(test) | Test::Field(test) => test.find(text, HIGHLIGHTS_MAX),
-            Test::Key(..) | Test::Compare(_) => Vec::new(),
+            Test::Key(..) | Test::Compare(_) | Test::Group(..) => Vec::new(),
         });
         parts.take(HIGHLIGHTS_MAX).collect()
     }
@@ -191,16 +195,9 @@ impl Filter {
         if word.is_open {
             self.note(Error::OpenQuote { word: word.typed.to_owned() });
         }
-        let select = |is_selected: &dyn Fn(usize) -> bool| (0..fields.len()).filter(|at| is_selected(*at)).collect();
         if let Some(condition) = &word.condition {
-            let name = text_test::fold(condition.field);
-            let named: Vec<usize> = select(&|at| fields[at].names.contains(&&*name) || alias(&name, at));
-            if !named.is_empty() {
-                return Term::of_condition(word, condition, fields, named, None);
-            }
-            if let Some(key) = fields.iter().find_map(|field| field.key_in(&name)) {
-                let keyed = select(&|at| fields[at].key_in(&name) == Some(key));
-                return Term::of_condition(word, condition, fields, keyed, Some(key));
+            if let Some(selector) = Selector::parse(condition.field, fields, alias) {
+                return Term::of_condition(word, condition, fields, selector);
             }
             self.unknown_field.get_or_insert_with(|| condition.field.to_owned());
         }
@@ -208,7 +205,8 @@ impl Filter {
             return Err(Error::NoValue { word: word.typed.to_owned() });
         }
         let test = Test::Word(TextTest::contains(&word.text));
-        Ok(Term { fields: select(&|at| fields[at].is_searched), test, is_negated: word.is_negated })
+        let searched = (0..fields.len()).filter(|at| fields[*at].is_searched).collect();
+        Ok(Term { fields: searched, test, is_negated: word.is_negated })
     }
 }
 
@@ -230,17 +228,17 @@ impl Term {
         word: &Word<'_>,
         condition: &Condition<'_>,
         fields: &[Field],
-        named: Vec<usize>,
-        key: Option<&str>,
+        selector: Selector,
     ) -> Result<Self, Error> {
-        let kind = named.iter().map(|at| fields[*at].kind).find(|kind| *kind != Kind::Text);
+        let kind = selector.fields.iter().map(|at| fields[*at].kind).find(|kind| *kind != Kind::Text);
         let value = || condition.value.as_deref().ok_or_else(|| Error::NoValue { word: word.typed.to_owned() });
-        let of_text = |test| match key {
-            Some(key) => Test::Key(key.to_owned(), test),
+        let of_text = |test| match &selector.key {
+            Some(key) => Test::Key(key.clone(), test),
             None => Test::Field(test),
         };
         let test = match (condition.operator, kind) {
             (Operator::Equals, _) => of_text(TextTest::is(value()?)),
+            (Operator::IsInGroup, _) => Test::Group(selector.clone(), value()?.to_owned()),
             (Operator::Matches, _) => of_text(TextTest::pattern(value()?)?),
             (Operator::Compares(_), None) => return Err(Error::NotComparable { field: condition.field.to_owned() }),
             (Operator::Compares(relation), Some(kind)) => {
@@ -248,7 +246,7 @@ impl Term {
                 Test::Compare(Comparison::parse(relation, kind, value()?).ok_or_else(invalid)?)
             }
         };
-        Ok(Self { fields: named, test, is_negated: word.is_negated != condition.is_negated })
+        Ok(Self { fields: selector.fields, test, is_negated: word.is_negated != condition.is_negated })
     }
 
     fn finds(&self, now: Now, values: Values<'_, '_>, search_text: Option<&str>) -> bool {
@@ -257,7 +255,7 @@ impl Term {
         {
             return word.passes(text);
         }
-        self.fields.iter().any(|at| self.test.passes(&values(*at), now))
+        self.test.passes(&self.fields, values, now)
     }
 
     fn narrows(&self, other: &Self) -> bool {
@@ -270,18 +268,24 @@ impl Term {
 }
 
 impl Test {
-    fn passes(&self, value: &Value<'_>, now: Now) -> bool {
+    /// Whether one of a row's fields with these indexes passes.
+    fn passes(&self, fields: &[usize], values: Values<'_, '_>, now: Now) -> bool {
+        let mut tested = fields.iter().map(|at| values(*at));
+        let has_text =
+            |value: &Value<'_>, test: &TextTest| any_text(value, now, test.may_be_shown, &|text| test.passes(text));
         match self {
-            Self::Word(word) if value.kind() != Some(Kind::Text) => {
-                word.may_be_measure && any_text(value, now, word.may_be_shown, &|text| word.equals(text))
-            }
-            Self::Word(test) | Self::Field(test) => any_text(value, now, test.may_be_shown, &|text| test.passes(text)),
-            Self::Key(key, test) => {
+            Self::Word(word) => tested.any(|value| match value.kind() {
+                Some(Kind::Text) => has_text(&value, word),
+                _ => word.may_be_measure && any_text(&value, now, word.may_be_shown, &|text| word.equals(text)),
+            }),
+            Self::Field(test) => tested.any(|value| has_text(&value, test)),
+            Self::Key(key, test) => tested.any(|value| {
                 let Value::Pairs(pairs) = value else { return false };
                 let mut values = pairs.iter().filter(|(name, _)| text_test::fold(name) == **key);
                 values.any(|(_, value)| test.passes(value))
-            }
-            Self::Compare(comparison) => comparison.holds(value, now),
+            }),
+            Self::Compare(comparison) => tested.any(|value| comparison.holds(&value, now)),
+            Self::Group(by, label) => by.groups(values).iter().any(|value| group_label(value, now) == **label),
         }
     }
 }

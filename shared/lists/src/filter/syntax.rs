@@ -6,7 +6,8 @@ use super::bound::Relation;
 use crate::shown;
 
 /// The longer operators come first, since the shorter are their beginnings.
-const OPERATORS: [(&str, Operator, bool); 8] = [
+const OPERATORS: [(&str, Operator, bool); 9] = [
+    ("==", Operator::IsInGroup, false),
     ("!=", Operator::Equals, true),
     ("!~", Operator::Matches, true),
     ("<=", Operator::Compares(Relation::AtMost), false),
@@ -45,6 +46,7 @@ pub(super) struct Condition<'a> {
 #[derive(Clone, Copy)]
 pub(super) enum Operator {
     Equals,
+    IsInGroup,
     Matches,
     Compares(Relation),
 }
@@ -53,6 +55,22 @@ pub(super) enum Operator {
 pub fn quote(text: &str) -> Cow<'_, str> {
     let has_syntax = text.is_empty() || text.contains(['!', '=', '~', '<', '>']) || text.eq_ignore_ascii_case("or");
     if has_syntax { shown::quoted(text).into() } else { shown::item(text) }
+}
+
+/// The filter that admits the rows which both a filter and one more term admit.
+pub fn with_term(text: &str, term: &str) -> String {
+    let tokens = tokens(text);
+    let alternatives = tokens.split(|token| matches!(token, Token::Or)).filter(|words| !words.is_empty());
+    // The term comes first, because an open quote at the end would swallow it.
+    let narrowed = |words: &[Token<'_>]| {
+        let words = words.iter().filter_map(|token| match token {
+            Token::Word(word) if word.typed.eq_ignore_ascii_case("or") => Some("\"or\""),
+            Token::Word(word) => Some(word.typed),
+            Token::Or => None,
+        });
+        std::iter::once(term).chain(words).collect::<Vec<_>>().join(" ")
+    };
+    alternatives.map(narrowed).reduce(|one, other| format!("{one} or {other}")).unwrap_or_else(|| term.to_owned())
 }
 
 pub(super) fn tokens(text: &str) -> Vec<Token<'_>> {
@@ -84,7 +102,7 @@ fn word(text: &str) -> Word<'_> {
     Word { typed, is_negated: body.len() < text.len(), text: plain, condition, is_open: value.is_open }
 }
 
-fn is_in_field_name(c: char) -> bool {
+pub(super) fn is_in_field_name(c: char) -> bool {
     c.is_alphanumeric() || matches!(c, '-' | '_' | '.')
 }
 

@@ -1,9 +1,12 @@
 //! The fields of a service instance.
 
+use shared_api::service_options::Locality;
+
 use super::check::CheckRow;
 use super::{Meta, meta};
 use crate::field::{Field, Row, RowField};
 use crate::health::Health;
+use crate::locality;
 use crate::value::Value;
 
 /// The checks of an instance and of its node, which are read only for the fields that need them.
@@ -22,6 +25,8 @@ pub struct InstanceRow<'a> {
     pub tags: &'a [String],
     pub meta: Meta<'a>,
     pub node_meta: Meta<'a>,
+    /// The locality of the instance, or else that of its node.
+    pub locality: Option<&'a Locality>,
     pub checks: &'a dyn Checks,
 }
 
@@ -46,6 +51,11 @@ impl<'a> InstanceRow<'a> {
     /// `meta.rack` is the key of the instance or of its node.
     pub const NODE_META: RowField<'a, Self> =
         RowField::new(Field::text(&["nodemeta", "nodemeta.", "meta."]).unsearched(), |row| meta(row.node_meta));
+    pub const ZONE: RowField<'a, Self> =
+        RowField::new(Field::text(&["zone"]).unsearched(), |row| locality::zone(row.locality, row.node_meta).into());
+    pub const REGION: RowField<'a, Self> = RowField::new(Field::text(&["region"]).unsearched(), |row| {
+        locality::region(row.locality, row.node_meta).into()
+    });
 
     /// The first of the checks that determine the status.
     pub fn deciding_check(&self) -> Option<CheckRow<'a>> {
@@ -82,6 +92,8 @@ impl<'a> Row<'a> for InstanceRow<'a> {
         Self::TAGS,
         Self::META,
         Self::NODE_META,
+        Self::ZONE,
+        Self::REGION,
         // An instance in maintenance is critical too.
         RowField::new(Field::text(&["status"]), |row| row.health().word().into()),
         RowField::new(Field::text(&["check"]), |row| row.of_all_checks(|check| check.name)),

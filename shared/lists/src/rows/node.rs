@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use shared_api::service_options::Locality;
 use shared_events::{MemberStatus, consul_server};
 
 use super::{Meta, meta};
 use crate::field::{Field, Row, RowField};
 use crate::health::{HealthCounts, MAINTENANCE_WORD};
+use crate::locality;
 use crate::value::Value;
 
 const EXTERNAL: &str = "external";
@@ -25,6 +27,9 @@ pub struct NodeRow<'a> {
     pub maintenance: Option<&'a str>,
     pub registration: Registration,
     pub meta: Meta<'a>,
+    pub locality: Option<&'a Locality>,
+    /// Whether metadata and locality are unknown, because only gossip has told of the node.
+    pub is_catalog_unknown: bool,
     /// The name of the service of each instance. `None` if they are not known.
     pub services: Option<&'a [&'a str]>,
     /// The checks by health. `None` if they are not known.
@@ -127,7 +132,13 @@ impl<'a> NodeRow<'a> {
     });
     pub const ID: RowField<'a, Self> =
         RowField::new(Field::text(&["id"]).unsearched(), |row| Value::known(row.id, Value::from));
-    pub const META: RowField<'a, Self> = RowField::new(Field::text(&["meta", "meta."]), |row| meta(row.meta));
+    pub const META: RowField<'a, Self> =
+        RowField::new(Field::text(&["meta", "meta."]), |row| row.of_catalog(meta(row.meta)));
+    pub const ZONE: RowField<'a, Self> =
+        RowField::new(Field::text(&["zone"]), |row| row.of_catalog(locality::zone(row.locality, row.meta).into()));
+    pub const REGION: RowField<'a, Self> = RowField::new(Field::text(&["region"]).unsearched(), |row| {
+        row.of_catalog(locality::region(row.locality, row.meta).into())
+    });
     pub const SERVICE_COUNT: RowField<'a, Self> = RowField::new(Field::number(&["services"]).unsearched(), |row| {
         row.services.map_or(Value::Empty, |it| Value::count(it.len()))
     });
@@ -139,6 +150,10 @@ impl<'a> NodeRow<'a> {
         let worst = row.checks.and_then(|counts| counts.worst());
         worst.map_or(Value::Empty, |health| Value::Status(health.word(), health as u8))
     });
+
+    fn of_catalog(&self, value: Value<'a>) -> Value<'a> {
+        if self.is_catalog_unknown { Value::Unknown } else { value }
+    }
 
     fn status(&self) -> Option<MemberStatus> {
         if let Presence::Member { status, .. } = self.presence { Some(status) } else { None }
@@ -184,6 +199,8 @@ impl<'a> Row<'a> for NodeRow<'a> {
         Self::AGENT_STATUS,
         Self::ID,
         Self::META,
+        Self::ZONE,
+        Self::REGION,
         Self::SERVICE_COUNT,
         Self::SERVICE_NAMES,
         Self::CHECKS,

@@ -1,12 +1,15 @@
 //! The fields of a service.
 //!
-//! A filter's terms about nodes and metadata select the instances that count, and the others test the service. So
+//! A filter's terms about nodes, zones and metadata select the instances that count, and the others test the service. So
 //! `status=critical meta.rack=3` lists the services that fail in rack 3.
+
+use shared_api::service_options::Locality;
 
 use super::{Meta, meta};
 use crate::field::{Field, Row, RowField};
 use crate::filter::Filter;
 use crate::health::{Health, HealthCounts};
+use crate::locality;
 use crate::value::{Now, Value};
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -74,7 +77,23 @@ pub struct Placement<'a> {
     pub node: &'a str,
     pub node_meta: Meta<'a>,
     pub meta: Meta<'a>,
+    /// The locality of the instance, or else that of its node.
+    pub locality: Option<&'a Locality>,
     pub health: Health,
+}
+
+impl<'a> Placement<'a> {
+    pub const ZONE: RowField<'a, Self> = RowField::new(Field::text(&["zone"]).unsearched(), |row| row.zone().into());
+    pub const REGION: RowField<'a, Self> =
+        RowField::new(Field::text(&["region"]).unsearched(), |row| row.region().into());
+
+    pub fn zone(&self) -> &'a str {
+        locality::zone(self.locality, self.node_meta)
+    }
+
+    pub fn region(&self) -> &'a str {
+        locality::region(self.locality, self.node_meta)
+    }
 }
 
 impl<'a> Row<'a> for Placement<'a> {
@@ -82,6 +101,8 @@ impl<'a> Row<'a> for Placement<'a> {
         RowField::new(Field::text(&["node"]).unsearched(), |row| row.node.into()),
         RowField::new(Field::text(&["meta."]).unsearched(), |row| meta(row.meta)),
         RowField::new(Field::text(&["meta."]).unsearched(), |row| meta(row.node_meta)),
+        Self::ZONE,
+        Self::REGION,
     ];
     const ORDER: &'static str = "node";
 }

@@ -9,7 +9,7 @@ use shared_text::format;
 use shared_time::WallTime;
 
 use crate::field::{Field, Kind, Row};
-use crate::filter::{Filter, quote, search_text};
+use crate::filter::{Filter, Selector, group_label, group_term, quote, search_text, with_term};
 use crate::health::HealthCounts;
 use crate::rows::check::CheckRow;
 use crate::rows::instance::{Checks, InstanceRow};
@@ -92,7 +92,7 @@ proptest! {
         checks.extend(is_known.then_some(CheckRow { id: "_node_maintenance", status: "critical", ..check }));
         let address = Some(address);
         let instance =
-            InstanceRow { service: name, node, id, address, port: port.into(), tags: &tags, meta, node_meta: meta, checks: &checks };
+            InstanceRow { service: name, node, id, address, port: port.into(), tags: &tags, meta, node_meta: meta, locality: None, checks: &checks };
         check_row(&instance);
         let member = Presence::Member { status, kind: "server", program: Program::Named("Consul 1.8.7") };
         for presence in [member, Presence::NoAgent, Presence::Unknown] {
@@ -100,13 +100,48 @@ proptest! {
             let services = Some(&words[..]);
             let registration = Registration::Done;
             let maintenance = Some(output);
-            check_row(&NodeRow { name, address: node, port, id: Some(id), presence, role, maintenance, registration, meta, services, checks: counts });
+            check_row(&NodeRow { name, address: node, port, id: Some(id), presence, role, maintenance, registration, meta, locality: None, is_catalog_unknown: !is_known, services, checks: counts });
         }
         let entry = is_known.then_some(Entry { bytes: port.into(), flags: 3, modify_index: 12_345 });
         check_row(&KeyRow { folder: id, key: &format!("{id}{name}"), entry });
         let keys = is_known.then(|| words.clone());
         check_row(&SessionRow { id, name, node, ttl: "1m30s", behavior: "release", checks: words, keys, create_index: 1 });
         check_row(&LockRow { key: name, session_id: id, session_name: Some(output), node: address });
+    }
+
+    #[test]
+    fn the_term_of_a_group_admits_exactly_its_rows(
+        rows in prop::collection::vec((text(), prop::collection::vec(text(), 0..3), text(), text()), 1..6),
+        field in select(&["service", "tags", "meta", "meta.v", "zone", "port"][..]),
+    ) {
+        let pair = |key: &str, value: &String| BTreeMap::from([(key.to_owned(), value.clone())]);
+        let metas: Vec<_> = rows.iter().map(|(_, _, own, zone)| (pair("V", own), pair("zone", zone))).collect();
+        let checks: Vec<CheckRow<'_>> = Vec::new();
+        let rows: Vec<_> = rows.iter().zip(&metas).map(|((service, tags, ..), (meta, node_meta))| InstanceRow {
+            service, node: "n", id: "i", address: None, port: 1_000 * tags.len() as u64, tags,
+            meta: Some(meta), node_meta: Some(node_meta), locality: None, checks: &checks,
+        }).collect();
+        let by = Selector::parse(field, &InstanceRow::fields(), &|_, _| false).expect("a field");
+        let labels = |row: &InstanceRow<'_>| -> Vec<String> {
+            by.groups(&|at| row.value(at)).iter().map(|value| group_label(value, NOW).into_owned()).collect()
+        };
+        for label in rows.iter().flat_map(labels) {
+            let filter = Filter::of::<InstanceRow<'_>>(&group_term(field, &label));
+            prop_assert_eq!(&filter.error, &None);
+            for row in &rows {
+                prop_assert!(!labels(row).is_empty());
+                prop_assert_eq!(filter.admits(row), labels(row).contains(&label));
+            }
+        }
+    }
+
+    #[test]
+    fn one_more_term_narrows_every_alternative(filter in text(), name in text(), tag in select(&["a", "b"][..])) {
+        let row = ServiceRow { name: &name, tags: &[tag.to_owned()], counts: None };
+        let admits = |text: &str| Filter::of::<ServiceRow<'_>>(text).admits(&row);
+        // An alternative whose only term is faulty is dropped, but stays beside another term.
+        prop_assume!(Filter::of::<ServiceRow<'_>>(&filter).error.is_none());
+        prop_assert_eq!(admits(&with_term(&filter, "tag==a")), admits(&filter) && tag == "a");
     }
 
     #[test]

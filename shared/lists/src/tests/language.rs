@@ -162,7 +162,7 @@ fn alternatives_select_the_union_of_their_instances() {
     let rack = BTreeMap::from([("Rack".to_owned(), "3".to_owned())]);
     let instances =
         [("n1", None, Health::Passing), ("n2", None, Health::Passing), ("n3", Some(&rack), Health::Critical)]
-            .map(|(node, node_meta, health)| Placement { node, node_meta, meta: None, health });
+            .map(|(node, node_meta, health)| Placement { node, node_meta, meta: None, locality: None, health });
     let fields = Selection::fields(ServiceRow::fields());
     let counts = |text: &str| {
         let value = |counts, at| ServiceRow { name: "web", tags: &[], counts: Some(counts) }.value(at);
@@ -174,6 +174,6 @@ fn alternatives_select_the_union_of_their_instances() {
     assert_eq!(counts("status=degraded status=critical"), Some((2, 1)));
     assert_eq!(counts("status=down meta.rack=3"), Some((0, 1)));
     assert_eq!(counts("status=down node=n1"), None);
-    let names = "service status state instances passing warning critical tags node meta.KEY";
+    let names = "service status state instances passing warning critical tags node meta.KEY zone region";
     assert_eq!(usual_names(&fields).join(" "), names);
 }

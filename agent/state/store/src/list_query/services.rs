@@ -42,8 +42,14 @@ fn placements(catalog: &Catalog) -> BTreeMap<&str, Vec<Placement<'_>>> {
         let of_node = worst(row, "");
         for service in row.services.values().map(|service| &service.fields) {
             let health = of_node.min(worst(row, &service.id));
-            let placement =
-                Placement { node: &node.name, node_meta: Some(&node.meta), meta: Some(&service.meta), health };
+            let locality = service.options.locality.as_deref().or(node.locality.as_deref());
+            let placement = Placement {
+                node: &node.name,
+                node_meta: Some(&node.meta),
+                meta: Some(&service.meta),
+                locality,
+                health,
+            };
             services.entry(&service.name).or_default().push(placement);
         }
     }

@@ -2,6 +2,7 @@
 
 mod filters;
 pub(super) mod findings;
+mod groups;
 mod history;
 mod impact;
 mod pages;
@@ -11,6 +12,7 @@ mod timeline;
 
 use self::findings::{Findings, Kind};
 use self::rows::Pairing;
+use super::groups::GROUPINGS;
 use super::lists::{LISTS, MARK, Row, Surface};
 use super::model::Truth;
 use super::observe::{Listing, Observations};
@@ -23,6 +25,7 @@ pub(super) fn compare(found: &mut Findings, truth: &Truth, seen: &Observations) 
         listings.iter().for_each(|it| listing(found, truth, seen, &rows, it));
         trials.iter().for_each(|trial| filters::compare(found, &rows, listings, trial));
     }
+    GROUPINGS.iter().zip(&seen.groups).for_each(|(grouping, it)| groups::compare(found, truth, grouping, it));
     overview(found, truth, &seen.overview);
     seen.timelines.iter().for_each(|it| timeline::compare(found, truth, seen, it));
     statements::compare(found, truth, seen);

@@ -1,6 +1,7 @@
 //! Collects what verbs, screens and pages show to one token. It judges nothing.
 
 pub(super) mod filters;
+pub(super) mod groups;
 mod html;
 pub(super) mod pages;
 pub(super) mod screen;
@@ -14,9 +15,11 @@ use rand::seq::IteratorRandom;
 use serde_json::Value;
 
 use self::filters::Trial;
+use self::groups::Groups;
 use self::pages::{Browser, Pages};
 use super::console::{Console, now};
 use super::details::Subject;
+use super::groups::GROUPINGS;
 use super::lists::{LISTS, List, Row, Surface, View};
 use super::model::{Time, Truth};
 use super::scenario::{CLIENTS, FULL_FOLDER, Reader};
@@ -35,6 +38,8 @@ pub(super) struct Observations {
     pub(super) program: Program,
     pub(super) reader: Reader,
     pub(super) lists: Vec<(Vec<Listing>, Vec<Trial>)>,
+    /// One for each of `GROUPINGS`.
+    pub(super) groups: Vec<Groups>,
     pub(super) timelines: Vec<Timeline>,
     /// The words of the Overview.
     pub(super) overview: String,
@@ -142,6 +147,7 @@ impl Observer<'_> {
         let timelines = self.timelines();
         let mut browser = Browser::new(&self.site.http(&self.site.asked), token_of_reader(self.reader));
         let lists = LISTS.iter().map(|list| self.list(list, &mut browser)).collect();
+        let groups = GROUPINGS.iter().map(|grouping| self.groups(grouping)).collect();
         if self.site.program.is_ours() {
             statements.extend(browser.overview());
             self.subjects().into_iter().for_each(|subject| browser.detail(subject));
@@ -152,6 +158,7 @@ impl Observer<'_> {
             program: self.site.program,
             reader: self.reader,
             lists,
+            groups,
             timelines,
             overview,
             statements,

@@ -216,7 +216,7 @@ impl EventView {
     }
 
     fn shows_routine(&self) -> bool {
-        self.has_routine || self.level < Level::Info || self.settings.filter.is_active()
+        self.has_routine || self.level < Level::Info || self.settings.is_queried()
     }
 
     /// Whether the text filter admits an entry.

@@ -1,11 +1,14 @@
-//! The marked rows, as the targets of an action.
+//! The marked rows, or else those of the selected group, as the targets of an action.
+
+use std::collections::HashSet;
 
 use serde::de::DeserializeOwned;
 
 use super::Refusal;
+use crate::messages::object::RowId;
 use crate::model::Model;
-use crate::model::kind::ObjectKind;
 use crate::model::kind::resource::{self, Resource};
+use crate::model::kind::{ObjectKind, groups};
 
 /// The meaning of marks for an action.
 #[derive(Clone, Copy)]
@@ -24,7 +27,13 @@ impl Marks {
         let Self::Of(takes) = self else { return Ok(()) };
         let kind = list_in_focus(model);
         let has_marks = kind.list.is_some_and(|list| !list.marked_ids(model).is_empty());
-        if has_marks && !takes(kind) { Err(Refusal::Marked) } else { Ok(()) }
+        if has_marks {
+            return if takes(kind) { Ok(()) } else { Err(Refusal::Marked) };
+        }
+        // The selected row is not visible among groups, so no action may fall back to it.
+        let is_grouped = kind.list.is_some_and(|list| list.settings(model).grouped_by().is_some());
+        let has_targets = || takes(kind) && !ids(model, kind).is_empty();
+        if is_grouped && !has_targets() { Err(Refusal::Grouped) } else { Ok(()) }
     }
 
     /// Removes the marks that a confirmed action has taken.
@@ -45,16 +54,27 @@ fn list_in_focus(model: &Model) -> &'static ObjectKind {
     ObjectKind::on(model.place.screen).next().unwrap_or(focused)
 }
 
-/// The keys of the marked rows of a kind.
+/// The keys of the marked rows of a kind, or else of the rows of the selected group if its pane has the focus.
 pub(crate) fn keys<K: DeserializeOwned>(model: &Model, kind: &ObjectKind) -> Vec<K> {
-    kind.list.iter().flat_map(|list| list.marked_ids(model)).filter_map(|id| id.key()).collect()
+    ids(model, kind).iter().filter_map(RowId::key).collect()
+}
+
+fn ids(model: &Model, kind: &ObjectKind) -> Vec<RowId> {
+    let Some(list) = kind.list else { return Vec::new() };
+    let marked = list.marked_ids(model);
+    match groups::selected(model, kind) {
+        Some(group) if marked.is_empty() && kind == list_in_focus(model) => {
+            group.rows.iter().filter_map(|at| list.id_at(model, *at)).collect()
+        }
+        _ => marked,
+    }
 }
 
 /// The marked rows or else the selected one, if their pane has the focus.
 pub(crate) fn resources<R: Resource>(model: &Model) -> Vec<&R> {
-    let ids: Vec<String> = keys(model, R::kind());
+    let ids: HashSet<String> = keys(model, R::kind()).into_iter().collect();
     if ids.is_empty() || model.focused() != R::kind() {
         return resource::selected(model).into_iter().collect();
     }
-    model.cluster.resources.rows::<R>().iter().filter(|row| ids.iter().any(|id| id == row.id())).collect()
+    model.cluster.resources.rows::<R>().iter().filter(|row| ids.contains(row.id())).collect()
 }

@@ -15,6 +15,8 @@ pub(crate) enum Refusal {
     OtherDatacenter,
     #[error("{}", t!("this action takes a single row: unmark the rows with m"))]
     Marked,
+    #[error("{}", t!("this needs a single row: enter opens the group"))]
+    Grouped,
     #[error("{}", t!("at most {count} rows can be changed at once", count = PARTS_MAX))]
     TooManyMarks,
     #[error("{}", t!("no member is selected"))]

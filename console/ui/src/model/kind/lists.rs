@@ -4,11 +4,14 @@
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
+use std::collections::HashSet;
+use std::hash::Hash;
 use std::ops::Range;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use shared_cluster::mark::Mark;
+use shared_lists::field::Field;
 use shared_lists::order::SortKey;
 use shared_lists::value::Value;
 use shared_time::WallTime;
@@ -45,6 +48,9 @@ pub fn reveal_column(model: &mut Model, kind: &'static ObjectKind, name: &str) {
     }
 }
 
+/// Reads the row at a position, and of it the field with an index among [`List::fields`].
+pub type FieldValues<'a> = Box<dyn Fn(usize, usize) -> Value<'a> + 'a>;
+
 /// A list with rows of any type. Rows are addressed by their position on screen, columns by their index.
 pub trait List: Sync {
     fn settings<'a>(&self, model: &'a Model) -> &'a TableSettings;
@@ -75,16 +81,22 @@ pub trait List: Sync {
     /// Whether the row at a position matches the filter. Rows that do not are visible during a search.
     fn matches(&self, model: &Model, at: usize) -> bool;
     fn select(&self, model: &mut Model, at: usize);
-    /// Marks the selected row, or removes its mark. False if there is none, or the list takes no marks.
-    fn toggle_mark(&self, _: &mut Model) -> bool {
+    /// Marks the rows at these positions, or removes their marks if all have one. False if there are none, or the list
+    /// takes no marks.
+    fn toggle_marks(&self, _: &mut Model, _positions: &[usize]) -> bool {
         false
     }
     /// The marked rows. A row that the filter hides loses its mark.
     fn marked_ids(&self, _: &Model) -> Vec<RowId> {
         Vec::new()
     }
-    fn is_marked(&self, _: &Model, _at: usize) -> bool {
-        false
+    /// The positions of the marked rows, in ascending order.
+    fn marked_positions(&self, _: &Model) -> Vec<usize> {
+        Vec::new()
+    }
+    /// The identity of the row at a position, in a list that takes marks.
+    fn id_at(&self, _: &Model, _at: usize) -> Option<RowId> {
+        None
     }
     fn clear_marks(&self, _: &mut Model) {}
     fn selected_id(&self, model: &Model) -> Option<RowId>;
@@ -174,12 +186,26 @@ pub trait List: Sync {
 
     /// The fields that a filter of this list knows.
     fn fields(&self, model: &Model) -> Fields;
+    fn field_values<'a>(&self, model: &'a Model) -> FieldValues<'a>;
+
+    /// Whether the filter or the grouping names one of these fields.
+    fn asks_for(&self, model: &Model, wanted: &[Field]) -> bool {
+        let settings = self.settings(model);
+        if !settings.is_queried() {
+            return false;
+        }
+        let fields = self.fields(model);
+        let by = settings.grouping.as_ref().and_then(|it| fields.selector(&it.field));
+        let is_named = |at: usize| settings.filter.names(at) || by.as_ref().is_some_and(|by| by.names(at));
+        let is_wanted = |field: &Field| wanted.iter().any(|it| it.names == field.names);
+        fields.all.iter().enumerate().any(|(at, field)| is_wanted(field) && is_named(at))
+    }
 }
 
 /// The rows of one list, with a key that finds each of them again in new data.
 pub trait Rows: Sync + 'static {
     type Row: 'static;
-    type Key: Clone + PartialEq + Serialize + DeserializeOwned + 'static;
+    type Key: Clone + Eq + Hash + Serialize + DeserializeOwned + 'static;
 
     const COLUMNS: &'static [Column<Self::Row>];
     /// The shared definition of the list, if the web UI has it too.
@@ -235,10 +261,6 @@ pub fn row_at<R: Rows>(model: &Model, at: usize) -> Option<&R::Row> {
 
 pub fn selected<R: Rows>(model: &Model) -> Option<&R::Row> {
     R::row(model, R::table(model).selected()?)
-}
-
-pub(crate) fn is_marked<R: Rows>(model: &Model, row: &R::Row) -> bool {
-    R::table(model).marked.iter().any(|key| R::is(row, key))
 }
 
 impl<R: Rows> List for R {
@@ -317,8 +339,10 @@ impl<R: Rows> List for R {
                 Some(rows) => filter::<R>(model, &table.settings, rows),
                 None => order::<R>(model, &table.settings),
             };
-            let rows = || order.iter().filter_map(|at| R::row(model, *at));
-            table.marked.retain(|key| rows().any(|row| R::is(row, key)));
+            if !table.marked.is_empty() {
+                let listed: HashSet<R::Key> = order.iter().filter_map(|at| R::row(model, *at)).map(R::key).collect();
+                table.marked.retain(|key| listed.contains(key));
+            }
             table.set_order(order);
         }
         let row = |at: usize| R::row(model, at);
@@ -363,28 +387,44 @@ impl<R: Rows> List for R {
         row_filter::fields::<R>(model)
     }
 
+    fn field_values<'a>(&self, model: &'a Model) -> FieldValues<'a> {
+        let fields = RowFilter::<R>::new(model, &R::table(model).settings.filter);
+        Box::new(move |at, field| row_at::<R>(model, at).map_or(Value::Empty, |row| fields.value(row, field)))
+    }
+
     fn select(&self, model: &mut Model, at: usize) {
         let key = row_at::<R>(model, at).map(R::key);
         R::table_mut(model).select(at, key);
     }
 
-    fn toggle_mark(&self, model: &mut Model) -> bool {
-        let Some(key) = selected::<R>(model).map(R::key) else { return false };
+    fn toggle_marks(&self, model: &mut Model, positions: &[usize]) -> bool {
+        let keys: Vec<R::Key> = positions.iter().filter_map(|at| row_at::<R>(model, *at)).map(R::key).collect();
         let marked = &mut R::table_mut(model).marked;
-        if marked.contains(&key) {
-            marked.retain(|other| *other != key);
-        } else {
-            marked.push(key);
+        let known: HashSet<&R::Key> = marked.iter().collect();
+        let new: Vec<R::Key> = keys.iter().filter(|key| !known.contains(key)).cloned().collect();
+        if new.is_empty() {
+            let unmarked: HashSet<&R::Key> = keys.iter().collect();
+            marked.retain(|key| !unmarked.contains(key));
         }
-        true
+        marked.extend(new);
+        !keys.is_empty()
     }
 
     fn marked_ids(&self, model: &Model) -> Vec<RowId> {
         R::table(model).marked.iter().map(RowId::new).collect()
     }
 
-    fn is_marked(&self, model: &Model, at: usize) -> bool {
-        row_at::<R>(model, at).is_some_and(|row| is_marked::<R>(model, row))
+    fn marked_positions(&self, model: &Model) -> Vec<usize> {
+        let marked: HashSet<&R::Key> = R::table(model).marked.iter().collect();
+        if marked.is_empty() {
+            return Vec::new();
+        }
+        let is_marked = |at: &usize| row_at::<R>(model, *at).is_some_and(|row| marked.contains(&R::key(row)));
+        (0..self.len(model)).filter(is_marked).collect()
+    }
+
+    fn id_at(&self, model: &Model, at: usize) -> Option<RowId> {
+        row_at::<R>(model, at).map(R::key).map(RowId::new)
     }
 
     fn clear_marks(&self, model: &mut Model) {

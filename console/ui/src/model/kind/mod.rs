@@ -4,6 +4,7 @@
 
 pub mod column;
 pub mod detail;
+pub mod groups;
 pub mod json;
 pub mod key_set;
 pub mod lists;
@@ -17,6 +18,7 @@ pub mod writable;
 use std::fmt;
 
 use detail::{Detail, DetailRequest};
+use groups::Parts;
 use lists::List;
 use object::{Location, Scope};
 use pane::PaneSpec;
@@ -58,6 +60,7 @@ pub struct ObjectKind {
 
     /// Rows, their identity and their columns.
     pub list: Option<&'static dyn List>,
+    pub(crate) parts: Option<Parts>,
     /// The table to export, for a kind that has no list.
     pub(crate) sheet: fn(&Model) -> Option<Sheet>,
     pub(crate) scope: Scope,
@@ -114,6 +117,7 @@ impl ObjectKind {
             is_confidential: false,
             depends_on: |_, _| false,
             list: None,
+            parts: None,
             sheet: |_| None,
             scope: Scope::WHOLE,
             detail: |_| None,
@@ -176,10 +180,11 @@ impl ObjectKind {
     /// The endpoints without which the verb of this kind cannot know its rows, while the kind's screen is open.
     pub fn required_sources(&self, model: &Model) -> impl Iterator<Item = Source> {
         let optional = self.verb.map_or(&[][..], |verb| verb.optional_sources);
-        let own = self.sources.iter().copied().filter(|source| !optional.contains(source));
+        let asked = self.verb.and_then(|verb| (verb.asked_source)(model));
         let mut watch = CatalogWatch::default();
         self.extend_watch(model, &mut watch);
-        own.chain(watch.lists.into_iter().map(Source::List))
+        let all = self.sources.iter().copied().chain(watch.lists.into_iter().map(Source::List));
+        all.filter(move |source| !optional.contains(source) || asked == Some(*source))
     }
 
     /// Whether the responses of this endpoint are the data of this kind.

@@ -50,7 +50,7 @@ impl<'a, R: Rows> RowFilter<'a, R> {
         })
     }
 
-    fn value(&self, row: &'a R::Row, field: usize) -> Value<'a> {
+    pub(super) fn value(&self, row: &'a R::Row, field: usize) -> Value<'a> {
         match self.sources[field] {
             Source::Column(at) => (self.columns[at].value)(self.model, row),
             Source::MoreOfColumn(at) => self.columns[at].more.map_or(Value::Empty, |more| more(row)),

@@ -17,6 +17,8 @@ pub struct ListVerb {
     pub remark: fn(&Model) -> Option<&'static str>,
     /// The sources of the kind that only add to its rows. The verb fails without any other.
     pub optional_sources: &'static [Source],
+    /// The optional source that is required nevertheless, because the filter or the grouping names its fields.
+    pub asked_source: fn(&Model) -> Option<Source>,
     /// Columns that scripts rely on, although the screen hides them at first.
     pub extra_columns: &'static [&'static str],
     pub past: Option<PastRows>,
@@ -40,6 +42,7 @@ impl ListVerb {
             missing_permission: |_| None,
             remark: |_| None,
             optional_sources: &[],
+            asked_source: |_| None,
             extra_columns: &[],
             past: None,
         }

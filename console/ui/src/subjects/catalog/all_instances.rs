@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use console_plan::document::ObjectType;
 use serde::{Deserialize, Deserializer, Serialize};
+use shared_api::service_options::Locality;
 use shared_cluster::mark::Mark;
 use shared_cluster::wording;
 use shared_i18n::t;
@@ -65,6 +66,9 @@ pub(crate) struct InstanceRow {
     tags: Vec<String>,
     meta: BTreeMap<String, String>,
     node_meta: Arc<BTreeMap<String, String>>,
+    /// The locality of the instance, or else that of its node.
+    #[serde(default)]
+    locality: Option<Box<Locality>>,
     /// The checks of the instance and of its node.
     checks: Vec<Arc<CheckDump>>,
 }
@@ -83,12 +87,19 @@ impl InstanceRow {
             tags: service.tags.unwrap_or_default(),
             meta: service.meta.unwrap_or_default(),
             node_meta: node.meta.clone().unwrap_or_default(),
+            locality: service.locality.or_else(|| node.locality.clone()),
         }
     }
 
     pub(crate) fn placement(&self) -> Placement<'_> {
-        let health = self.listed().health();
-        Placement { node: &self.node, node_meta: Some(&self.node_meta), meta: Some(&self.meta), health }
+        let row = self.listed();
+        Placement {
+            node: row.node,
+            node_meta: row.node_meta,
+            meta: row.meta,
+            locality: row.locality,
+            health: row.health(),
+        }
     }
 
     fn listed(&self) -> Listed<'_> {
@@ -101,6 +112,7 @@ impl InstanceRow {
             tags: &self.tags,
             meta: Some(&self.meta),
             node_meta: Some(&self.node_meta),
+            locality: self.locality.as_deref(),
             checks: self,
         }
     }
@@ -136,6 +148,8 @@ impl Resource for InstanceRow {
         shared_column!("TAGS", Listed::TAGS, (6, 24), listed).rank(2),
         shared_column!("META", Listed::META, (12, 12), listed).grows().rank(2),
         shared_column!("NODE META", Listed::NODE_META, (9, 32), listed).optional(),
+        shared_column!("ZONE", Listed::ZONE, (4, 24), listed).optional(),
+        shared_column!("REGION", Listed::REGION, (6, 24), listed).optional(),
     ];
     const DEFINITION: Option<Definition<Self>> =
         Some(Definition { fields: Listed::fields, value: |model, row, at| listed(model, row).value(at), lacks: &[] });
@@ -184,6 +198,7 @@ struct NodeDump {
     node: String,
     address: String,
     meta: Option<Arc<BTreeMap<String, String>>>,
+    locality: Option<Box<Locality>>,
     services: Option<Vec<ServiceDump>>,
     checks: Option<Vec<Arc<CheckDump>>>,
 }
@@ -198,6 +213,7 @@ struct ServiceDump {
     port: u64,
     tags: Option<Vec<String>>,
     meta: Option<BTreeMap<String, String>>,
+    locality: Option<Box<Locality>>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]

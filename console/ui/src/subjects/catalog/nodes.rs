@@ -1,5 +1,7 @@
 //! The nodes of the catalog. Unlike the members, they include external nodes, and nodes whose agent is gone.
 
+use std::io::Read;
+
 use console_plan::document::ObjectType;
 use shared_api::catalog::Node;
 use shared_cluster::mark::Mark;
@@ -45,6 +47,8 @@ impl Resource for Node {
         shared_column!("AGENT", NodeRow::AGENT_STATUS, (8, 8), listed).mark(|model, row| Resource::mark(row, model)),
         shared_column!("NODE", NodeRow::NAME, (8, 40), listed).strong(),
         shared_column!("ADDRESS", NodeRow::ADDRESS, (8, 40), listed),
+        shared_column!("ZONE", NodeRow::ZONE, (4, 24), listed).optional(),
+        shared_column!("REGION", NodeRow::REGION, (6, 24), listed).optional(),
         shared_column!("META", NodeRow::META, (6, 6), listed).joined().grows().rank(1),
     ];
     const DEFINITION: Option<Definition<Self>> = Some(Definition {
@@ -90,6 +94,19 @@ impl Resource for Node {
             Presence::Unknown => Mark::Unknown,
         })
     }
+
+    /// Sorts the nodes by name, for [`find`].
+    fn decode(body: &mut dyn Read) -> serde_json::Result<Vec<Self>> {
+        let mut nodes: Vec<Self> = resource::decode_list(body)?;
+        nodes.sort_by(|one, other| one.node.cmp(&other.node));
+        Ok(nodes)
+    }
+}
+
+/// The node with this name, as of the last time that a screen watched the catalog.
+pub(crate) fn find<'a>(model: &'a Model, name: &str) -> Option<&'a Node> {
+    let nodes = model.cluster.resources.rows::<Node>();
+    nodes.binary_search_by(|it| it.node.as_str().cmp(name)).ok().map(|at| &nodes[at])
 }
 
 /// The node with what gossip knows about its agent.
@@ -108,6 +125,7 @@ fn listed<'a>(model: &'a Model, node: &'a Node) -> NodeRow<'a> {
         port: 0,
         id: Some(&node.id),
         meta: node.meta.as_ref(),
+        locality: node.locality.as_deref(),
         ..of_gossip
     }
 }

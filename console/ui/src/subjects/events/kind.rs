@@ -22,7 +22,7 @@ use crate::model::kind::column::shared_column;
 use crate::model::kind::column::{Column, Heading};
 use crate::model::kind::detail::Detail;
 use crate::model::kind::key_set::KeySet;
-use crate::model::kind::lists::List;
+use crate::model::kind::lists::{FieldValues, List};
 use crate::model::kind::pane::PaneSpec;
 use crate::model::kind::verb::{ListVerb, PastRows};
 use crate::model::kind::{ObjectKind, Open};
@@ -250,6 +250,11 @@ impl List for LogRows {
 
     fn fields(&self, _: &Model) -> Fields {
         Fields { all: EntryRow::fields(), titles: Vec::new() }
+    }
+
+    fn field_values<'a>(&self, model: &'a Model) -> FieldValues<'a> {
+        let view = self.view(model);
+        Box::new(move |at, field| view.shown_at(at).map_or(Value::Empty, |entry| EntryRow(entry).value(field)))
     }
 
     fn is_chronological(&self) -> bool {

@@ -145,6 +145,8 @@ impl Rows for InstanceRows {
         .rank(5),
         shared_column!("TAGS", InstanceRow::TAGS, (6, 24), listed).optional().rank(6),
         shared_column!("META", InstanceRow::META, (6, 32), listed).joined().optional().rank(6),
+        shared_column!("ZONE", InstanceRow::ZONE, (4, 24), listed).optional().rank(1),
+        shared_column!("REGION", InstanceRow::REGION, (6, 24), listed).optional().rank(1),
     ];
     const DEFINITION: Option<Definition<Instance>> = Some(Definition {
         fields: InstanceRow::fields,
@@ -219,6 +221,7 @@ fn listed<'a>(model: &'a Model, instance: &'a Instance) -> InstanceRow<'a> {
         tags: &instance.tags,
         meta: Some(&instance.meta),
         node_meta: Some(&instance.node_meta),
+        locality: instance.locality.as_deref(),
         checks: instance,
     }
 }

@@ -15,6 +15,7 @@ use super::kind::INSTANCES;
 use crate::keymap::TABLE;
 use crate::messages::Source;
 use crate::messages::instance::{Instance, InstanceCheck};
+use crate::model::kind::groups;
 use crate::model::scene::Scene;
 use crate::panes::{list, placeholder};
 use crate::subjects::checks::detail::policy;
@@ -75,6 +76,9 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
             placeholder::reason(scene, Source::Instances, instances.known, is_filtered, none)
         };
         return placeholder::draw(scene, inner, &text, buf);
+    }
+    if groups::shown(model, &INSTANCES).is_some() {
+        return list::draw(scene, &INSTANCES, inner, buf);
     }
     let lines = layout::instance_lines(model, area.height);
     // The details follow a short list after a blank line.

@@ -3,6 +3,7 @@
 use std::cmp::Ordering;
 use std::convert::identity;
 
+use shared_api::catalog::Node;
 use shared_cluster::mark::Mark;
 use shared_cluster::member::is_up;
 use shared_cluster::registration::is_expected;
@@ -11,6 +12,7 @@ use shared_cluster::wording;
 use shared_events::{MemberStatus, Pool};
 use shared_i18n::{fill, t};
 use shared_lists::field::Row;
+use shared_lists::locality;
 use shared_lists::rows::node::{NodeRow, Presence, Program, Registration, status_word};
 use shared_lists::value::Value;
 
@@ -25,16 +27,20 @@ use crate::model::Model;
 use crate::model::kind::ObjectKind;
 use crate::model::kind::column::{Column, shared_column};
 use crate::model::kind::key_set::KeySet;
-use crate::model::kind::lists::Rows;
+use crate::model::kind::lists::{List, Rows};
 use crate::model::kind::object::{Location, Scope};
 use crate::model::kind::pane::PaneSpec;
 use crate::model::kind::row_filter::Definition;
 use crate::model::kind::verb::ListVerb;
-use crate::subjects::catalog::nodes::CATALOG_NODES;
+use crate::subjects::catalog::nodes::{self, CATALOG_NODES};
 use crate::table::table_state::TableState;
+
+/// The source of metadata, zones and regions, which gossip does not carry.
+const CATALOG: Source = Source::List(KindId::CatalogNodes);
 
 pub static MEMBERS: ObjectKind = ObjectKind {
     sources: &[Source::Members, Source::Coordinates, Source::Registrations, Source::Checks],
+    watch: |_, watch| watch.lists.push(KindId::CatalogNodes),
     depends_on: |model, listing| match model.cluster.members.pool {
         Pool::Lan => *listing == Listing::Members,
         Pool::Wan => *listing == Listing::WanMembers,
@@ -73,7 +79,11 @@ pub static MEMBERS: ObjectKind = ObjectKind {
         },
         missing_permission: |model| model.cluster.sees_no_members().then_some("node:read"),
         // The members matter most during an outage, in which the catalog may not answer.
-        optional_sources: &[Source::Coordinates, Source::Registrations, Source::Checks],
+        optional_sources: &[Source::Coordinates, Source::Registrations, Source::Checks, CATALOG],
+        asked_source: |model| {
+            let fields = [NodeRow::META.field, NodeRow::ZONE.field, NodeRow::REGION.field];
+            MemberRows.asks_for(model, &fields).then_some(CATALOG)
+        },
         extra_columns: &["build", "protocol"],
         ..ListVerb::new(
             "members",
@@ -110,6 +120,9 @@ impl Rows for MemberRows {
         shared_column!("ROLE", NodeRow::ROLE, (9, 9), listed)
             .title(|model| (model.cluster.members.pool == Pool::Lan).then_some("ROLE".into()))
             .rank(1),
+        shared_column!("ZONE", NodeRow::ZONE, (4, 24), listed)
+            .title(|model| model.cluster.members.has_zones.then_some("ZONE".into()))
+            .rank(2),
         // The DC column appears only for the WAN pool, since the LAN pool has a single datacenter.
         Column::<Member>::new("DC", &["dc"], (2, 12), |_, row| Value::known(row.tag("dc"), Value::from))
             .title(|model| (model.cluster.members.pool == Pool::Wan).then_some("DC".into()))
@@ -149,17 +162,14 @@ impl Rows for MemberRows {
         Column::<Member>::new("GOSSIP SAYS", &["gossip"], (12, 12), |model, row| Value::prose(gossip_note(model, row)))
             .grows()
             .rank(3),
+        shared_column!("REGION", NodeRow::REGION, (6, 24), listed).optional().rank(1),
+        shared_column!("META", NodeRow::META, (6, 48), listed).joined().shrinks().optional().rank(1),
         shared_column!("ID", NodeRow::ID, (8, 36), listed).optional().rank(1),
     ];
     const DEFINITION: Option<Definition<Member>> = Some(Definition {
         fields: NodeRow::fields,
         value: |model, row, at| listed(model, row).value(at),
-        lacks: &[
-            NodeRow::META.field,
-            NodeRow::SERVICE_COUNT.field,
-            NodeRow::SERVICE_NAMES.field,
-            NodeRow::CHECKS.field,
-        ],
+        lacks: &[NodeRow::SERVICE_COUNT.field, NodeRow::SERVICE_NAMES.field, NodeRow::CHECKS.field],
     });
     const SORT: Option<usize> = Some(2);
 
@@ -204,6 +214,9 @@ impl Rows for MemberRows {
 
     fn prepare(model: &mut Model) {
         model.cluster.members.count_all();
+        let has_zone = |node: &Node| !locality::zone(node.locality.as_deref(), node.meta.as_ref()).is_empty();
+        let has_zones = model.cluster.resources.rows::<Node>().iter().any(has_zone);
+        model.cluster.members.has_zones = has_zones && model.cluster.members.pool == Pool::Lan;
     }
 }
 
@@ -233,6 +246,8 @@ pub(crate) fn listed<'a>(model: &'a Model, member: &'a Member) -> NodeRow<'a> {
         Some(false) => Registration::Missing,
         None => Registration::Unknown,
     };
+    let is_local = state.pool == Pool::Lan;
+    let node = nodes::find(model, &state.name).filter(|_| is_local);
     NodeRow {
         name: &state.name,
         address: &state.address,
@@ -242,6 +257,9 @@ pub(crate) fn listed<'a>(model: &'a Model, member: &'a Member) -> NodeRow<'a> {
         role: member.is_server().then(|| server(model, member)).flatten().map(wording::role_word),
         maintenance: maintenance(model, member),
         registration,
+        meta: node.and_then(|node| node.meta.as_ref()),
+        locality: node.and_then(|node| node.locality.as_deref()),
+        is_catalog_unknown: !is_local || !model.cluster.resources.is_known(KindId::CatalogNodes),
         ..NodeRow::default()
     }
 }

@@ -1,23 +1,25 @@
 //! The definition of services.
 
 use std::cmp::Ordering;
+use std::collections::{BTreeSet, HashMap};
 
 use shared_cluster::change_request::quoted;
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
-use shared_lists::field::Row;
+use shared_lists::field::{Field, Row};
 use shared_lists::health::{Health, HealthCounts};
-use shared_lists::rows::service::ServiceRow;
+use shared_lists::rows::service::{Placement, ServiceRow};
 use shared_lists::value::Value;
 
 use super::{layout, selection, view};
-use crate::cluster::services::Service;
+use crate::cluster::services::{Localities, Service};
 use crate::messages::connection::Listing;
 use crate::messages::json_request::JsonRequest;
 use crate::messages::{KindId, Screen, Source};
 use crate::model::Model;
 use crate::model::kind::column::{Column, shared_column};
-use crate::model::kind::lists::Rows;
+use crate::model::kind::groups::Parts;
+use crate::model::kind::lists::{List, Rows};
 use crate::model::kind::pane::PaneSpec;
 use crate::model::kind::row_filter::Definition;
 use crate::model::kind::verb::ListVerb;
@@ -29,15 +31,21 @@ use crate::table::table_state::TableState;
 
 /// The column with the service that a sidecar belongs to. Choosing it unfolds all sidecars into rows of their own.
 const PROXY_FOR: &str = "proxy_for";
+/// The number of zones in which a service has instances.
+const ZONES: Field = Field::number(&["zones"]);
 
 pub static SERVICES: ObjectKind = ObjectKind {
     sources: &[Source::Services, Source::Checks, Source::AllInstances],
     watch: |model, watch| {
         watch.all_instances = model.cluster.services.revision();
-        watch.lists.extend(selection::is_needed(model).then_some(KindId::AllInstances));
+        watch.lists.extend(needs_instances(model).then_some(KindId::AllInstances));
     },
     depends_on: |_, listing| matches!(listing, Listing::Services | Listing::Kind(KindId::AllInstances)),
     list: Some(&ServiceRows),
+    parts: Some(Parts {
+        divide: |model, field| selection::divide(model, ServiceRows::COLUMNS, field),
+        meta_keys: selection::meta_keys,
+    }),
     // The details of a service are its instances.
     open: Open::List(&INSTANCES),
     json: |model| Some(JsonRequest::new(format!("/v1/catalog/service/{}", model.cluster.services.selected()?.name))),
@@ -132,6 +140,20 @@ impl Rows for ServiceRows {
         .title(|model| model.cluster.services.has_sidecars.then_some("PROXY FOR".into()))
         .optional()
         .rank(2),
+        Column::<Service>::shared("ZONE", Placement::ZONE.field, (4, 32), |model, row| {
+            Value::known(localities(model, row), |it| named(&it.zones))
+        })
+        .optional(),
+        Column::<Service>::shared("REGION", Placement::REGION.field, (6, 32), |model, row| {
+            Value::known(localities(model, row), |it| named(&it.regions))
+        })
+        .optional(),
+        // An instance without a zone may be in any.
+        Column::<Service>::new("ZONES", ZONES.names, (5, 5), |model, row| {
+            Value::known(localities(model, row).filter(|it| !it.zones.contains("")), |it| Value::count(it.zones.len()))
+        })
+        .number()
+        .optional(),
     ];
     const DEFINITION: Option<Definition<Service>> = Some(Definition {
         fields: selection::fields,
@@ -174,10 +196,12 @@ impl Rows for ServiceRows {
         let settings = &services.table.settings;
         let shows_proxies = settings.toggled.iter().any(|at| Self::COLUMNS[*at].heading.field.names == [PROXY_FOR]);
         let is_on_sidecar = services.table.list.selected.as_ref().is_some_and(|it| services.proxied_by(it).is_some());
-        let are_folded = services.has_sidecars && !shows_proxies && !is_on_sidecar && !settings.filter.is_active();
+        let are_folded = services.has_sidecars && !shows_proxies && !is_on_sidecar && !settings.is_queried();
         if std::mem::replace(&mut services.are_sidecars_folded, are_folded) != are_folded {
             services.table.invalidate();
         }
+        let localities = if needs_instances(model) { selection::localities(model) } else { HashMap::new() };
+        model.cluster.services.localities = localities;
         let selection = selection::is_needed(model).then(|| selection::counts(model, Self::COLUMNS));
         let services = &mut model.cluster.services;
         if services.selection != selection {
@@ -199,6 +223,23 @@ impl Rows for ServiceRows {
     fn tie(one: &Service, other: &Service) -> Ordering {
         one.name.cmp(&other.name)
     }
+}
+
+/// Whether a chosen column, the filter or the grouping needs the list of all instances.
+pub(super) fn needs_instances(model: &Model) -> bool {
+    let mut fields = Placement::fields();
+    fields.push(ZONES);
+    let is_of_instances =
+        |at: &usize| fields.iter().any(|it| it.names == ServiceRows::COLUMNS[*at].heading.field.names);
+    model.cluster.services.table.settings.toggled.iter().any(is_of_instances) || ServiceRows.asks_for(model, &fields)
+}
+
+fn localities<'a>(model: &'a Model, service: &Service) -> Option<&'a Localities> {
+    model.cluster.services.localities.get(&service.name)
+}
+
+fn named(names: &BTreeSet<String>) -> Value<'_> {
+    Value::Names(names.iter().map(String::as_str).filter(|name| !name.is_empty()).collect())
 }
 
 fn mark(model: &Model, service: &Service) -> Mark {

@@ -7,11 +7,12 @@ use shared_cluster::wording;
 use shared_i18n::t;
 use shared_lists::health::Health;
 
-use super::kind::SERVICES;
+use super::kind::{SERVICES, needs_instances};
 use super::layout;
 use crate::messages::KindId;
 use crate::messages::{PollError, Source};
 use crate::model::Model;
+use crate::model::kind::groups;
 use crate::model::pane_layout::Layout;
 use crate::model::scene::Scene;
 use crate::panes::{filter_line, list, placeholder};
@@ -137,9 +138,9 @@ fn list(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     title.extend(list::order(scene, &SERVICES));
     let hint = if focused { t!("enter instances  / filter  s sort") } else { "" };
     let inner = Panel { title, note: Vec::new(), hint, focused }.draw(theme, area, buf);
-    if services.shown() == 0 {
+    if groups::shown(model, &SERVICES).map_or(services.shown(), |table| table.groups.len()) == 0 {
         let is_filtered = services.table.settings.filter.is_active();
-        let lacks_instances = services.selection.is_some() && !model.cluster.resources.is_known(KindId::AllInstances);
+        let lacks_instances = needs_instances(model) && !model.cluster.resources.is_known(KindId::AllInstances);
         let text = if lacks_instances {
             placeholder::reason(scene, Source::List(KindId::AllInstances), false, is_filtered, "")
         } else if is_hidden && services.known {
