@@ -57,6 +57,8 @@ pub struct Member {
     /// Whether the snapshot that is arriving has not mentioned this member yet. If it never does, the member is
     /// removed.
     pub unseen: bool,
+    /// Whether a log line has changed the status since the last poll. The next response may be older than that line.
+    pub is_ahead_of_poll: bool,
 }
 
 impl Member {
@@ -71,6 +73,7 @@ impl Member {
             suspicion: None,
             changes: Vec::new(),
             unseen: false,
+            is_ahead_of_poll: false,
         }
     }
 

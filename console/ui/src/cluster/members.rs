@@ -233,6 +233,7 @@ impl Members {
             known.set_status(state.status);
             known.state = state;
             known.unseen = false;
+            known.is_ahead_of_poll = false;
             return;
         }
         let names = self.index.entry(state.pool).or_default();
@@ -270,6 +271,7 @@ impl Members {
         {
             member.set_status(status);
             member.since = Some(at);
+            member.is_ahead_of_poll = true;
         }
         member.note = note;
         self.table.invalidate();

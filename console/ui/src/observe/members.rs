@@ -12,7 +12,6 @@ use shared_time::WallTime;
 use super::{leadership, log_entries};
 use crate::cluster::Cluster;
 use crate::cluster::member::{Member, MemberChange, Suspicion};
-use crate::messages::Source;
 
 /// Applies a member event of the stream.
 pub(crate) fn event(cluster: &mut Cluster, time: WallTime, event: &MemberEvent) {
@@ -94,9 +93,10 @@ pub(super) fn status_polled(cluster: &mut Cluster, poll: MemberPoll, name: &str,
     };
     let text = before.map_or(String::new(), |before| t!("was {status}", status = status_word(before)));
     cluster.members.record_change(pool, name, MemberChange { at, mark: status.into(), word: word.to_owned(), text });
-    // Log the change here only for the WAN pool, or if the agent's log was not read. Otherwise that log reports the
-    // same change, together with its cause.
-    if pool == Pool::Wan || gap_start.is_some() || cluster.poll_errors.contains_key(&Source::Monitor) {
+    // The agent's log reports the change too, and the event log pairs both reports. But a log loses lines under load,
+    // and whenever it is opened again.
+    let has_suspicion_expired = before == Some(MemberStatus::Suspect) && status == MemberStatus::Alive;
+    if !has_suspicion_expired {
         let text = format!("{name}{} {word}", pool_suffix(pool));
         let entry = log_entries::member(cluster, at, &state, word, Mark::from(status), text);
         cluster.event_log.push(entry.polled(gap_start));

@@ -364,12 +364,13 @@ fn take_members(cluster: &mut Cluster, at: WallTime, pool: Pool, members: Vec<Ag
     for row in members {
         let Some(mut status) = serf_status(row.status) else { continue };
         let known = cluster.members.find(pool, &row.name);
-        if let Some(known) = known
-            && known.state.status == MemberStatus::Suspect
-            && status == MemberStatus::Alive
-            && known.since.is_some_and(|since| at.micros_since(since) < SUSPICION_US)
-        {
-            status = MemberStatus::Suspect;
+        if let Some(known) = known {
+            let is_still_suspect = known.state.status == MemberStatus::Suspect
+                && status == MemberStatus::Alive
+                && known.since.is_some_and(|since| at.micros_since(since) < SUSPICION_US);
+            if is_still_suspect || (known.is_ahead_of_poll && poll.gap_start.is_none()) {
+                status = known.state.status;
+            }
         }
         let state = MemberState {
             pool,

@@ -5,14 +5,16 @@ use std::sync::Arc;
 
 use console_fixture::{self as fixture, Scenario, assert_hides, assert_shows, t};
 use console_ui::cluster::event_log::{Entry, Topic};
+use console_ui::cluster::member::Member;
 use console_ui::messages::connection::{AgentId, AgentKind, ConnectionError, ConnectionState};
 use console_ui::messages::polled::Polled;
 use console_ui::messages::{Msg, StreamFrame};
 use console_ui::update::update;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
+use shared_api::agent::AgentMember;
 use shared_api::changes::{HealthChange, HealthChanges};
-use shared_events::{Body, Event, EventId, Level, LogEvent, Origin};
+use shared_events::{Body, Event, EventId, Level, LogEvent, MemberState, Origin};
 use shared_lists::health::Health;
 use shared_time::WallTime;
 
@@ -277,4 +279,43 @@ fn a_new_instance_has_no_past_health_from_its_node() {
     scenario.press("enter");
     let screen = scenario.screen(200, 50);
     assert!(screen.contains("·······✖") && !screen.contains("●✖"), "{screen}");
+}
+
+#[test]
+fn a_change_of_a_member_at_consul_has_one_row_whether_its_log_line_is_early_late_or_lost() {
+    let poll = |scenario: &mut Scenario, ms, is_alive| {
+        let row = |member: &Member| {
+            let MemberState { name, address, port, tags, .. } = member.state.clone();
+            let status = if is_alive || name != "srv-2" { 1 } else { 4 };
+            AgentMember { name, addr: address, port, tags, status, ..AgentMember::default() }
+        };
+        let rows = scenario.model.cluster.members.lan().map(row).collect();
+        scenario.polled(ms, Polled::Members(rows));
+    };
+    for seed in 0..SEEDS {
+        let mut rng = SmallRng::seed_from_u64(seed);
+        let mut scenario = fixture::hashicorp_three();
+        let changes = [("failed", "Failed"), ("joined", "Join")].repeat(3);
+        for (ms, (word, event)) in (20_000..).step_by(20_000).zip(&changes) {
+            let is_alive = *word == "joined";
+            let line = format!("[INFO]  agent.server.serf.lan: serf: EventMember{event}: srv-2 172.20.20.11");
+            let [is_early, is_late] = [[true, false], [false, true], [false, false]][rng.random_range(0..3)];
+            if is_early {
+                scenario.log_line(ms, &line);
+                // This response was under way when the line was logged.
+                poll(&mut scenario, ms + 1, !is_alive);
+            }
+            poll(&mut scenario, ms + 500, is_alive);
+            if is_late {
+                scenario.log_line(ms + 501, &line);
+            }
+            poll(&mut scenario, ms + 1_500, is_alive);
+        }
+        let word = |entry: &Entry| match entry.subject.topic {
+            Topic::Member(_, word) => Some(word),
+            _ => None,
+        };
+        let words: Vec<&str> = scenario.model.cluster.event_log.newest().filter_map(word).collect();
+        assert_eq!(words, ["joined", "failed"].repeat(3), "seed {seed}");
+    }
 }
