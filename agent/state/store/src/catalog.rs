@@ -6,10 +6,11 @@
 use std::sync::Arc;
 
 use imbl::OrdMap;
+use shared_api::catalog::NodeService;
 use shared_api::changes::{Action, Kind, Object};
 
 use super::address_index::AddressIndex;
-use super::changes::{Changes, Topic};
+use super::changes::{Changes, Topic, difference};
 use super::command::{
     CheckFields, CheckStatus, Deregistration, NodeFields, REDEFINITION_FORMAT, Registration, ServiceFields,
 };
@@ -224,7 +225,7 @@ impl WriteTxn<'_> {
         }
         let old_ip = old.as_ref().and_then(|old| old.ip());
         let action = if old.is_some() { Action::Updated } else { Action::Created };
-        let create_index = old.map_or(self.index, |old| old.create_index);
+        let create_index = old.as_ref().map_or(self.index, |old| old.create_index);
         let Some(row) = self.catalog.nodes.get_mut(&**node) else { return };
         let row = Arc::make_mut(row);
         let name = row.node.fields.name.clone();
@@ -232,6 +233,10 @@ impl WriteTxn<'_> {
         row.services.insert(Arc::clone(&id), Arc::clone(&record));
         self.catalog.addresses.move_service(node, &id, old_ip, record.ip());
         self.record_service(&record, action);
+        if let Some(old) = &old {
+            let [before, after] = [&old.fields, &record.fields].map(NodeService::from);
+            self.changes.describe_update(difference(&before, &after));
+        }
         if !self.catalog.services.contains_key(&*service) {
             let indexes = ServiceIndexes { checks: self.catalog.indexes.checks, ..ServiceIndexes::default() };
             self.catalog.services.insert(Arc::clone(&service), Arc::new(ServiceRow { indexes, ..Default::default() }));

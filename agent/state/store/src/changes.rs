@@ -5,7 +5,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use shared_api::changes::{Action, Change, Object};
+use serde::Serialize;
+use shared_api::changes::{Action, Change, Difference, Object};
 use shared_time::WallTime;
 use uuid::Uuid;
 
@@ -94,6 +95,11 @@ impl Store {
     }
 }
 
+/// Compares two versions of an object in the form of Consul's API.
+pub(super) fn difference<T: Serialize>(before: &T, after: &T) -> Option<Difference> {
+    Difference::between(&serde_json::to_vec(before).ok()?, &serde_json::to_vec(after).ok()?)
+}
+
 /// The topics touched by one command or a batch of them.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Changes {
@@ -136,6 +142,13 @@ impl Changes {
 
     pub(super) fn record(&mut self, at: LogPosition, object: Object, action: Action) {
         self.objects.push(Change::new(object, action, at.index, WallTime::from_micros(at.time)));
+    }
+
+    /// Adds the difference of two versions to the change that was recorded last.
+    pub(super) fn describe_update(&mut self, difference: Option<Difference>) {
+        if let Some(change) = self.objects.last_mut() {
+            change.difference = difference.map(Arc::new);
+        }
     }
 
     pub(super) fn record_key(&mut self, at: LogPosition, key: &str, action: Action) {

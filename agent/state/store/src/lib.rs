@@ -22,6 +22,7 @@ mod key_tree;
 mod kv;
 pub mod list;
 mod list_query;
+mod lock_changes;
 mod lock_delays;
 mod locks;
 mod log_position;
@@ -139,6 +140,7 @@ impl Store {
         let at = LogPosition { index, time: self.time };
         self.catalog.status_changes.advance(self.time);
         let outcome = self.execute(at, command, &mut changes);
+        lock_changes::describe(&mut changes);
         self.write_results.expire(self.time);
         if let Some(before) = indexes_before {
             self.assert_indexes_follow(before, index, &changes);

@@ -11,8 +11,8 @@ use super::{Action, Change, Kind, Object};
 
 /// The time for which a change is kept after its last repetition.
 pub const WINDOW_US: i64 = 3_600_000_000;
-/// The memory limit of each group of changes: catalog, keys and ACLs. The limits are separate so that a flood of key
-/// writes cannot push out the creation of a token.
+/// The memory limit of each group of changes: catalog, keys, locks and ACLs. The limits are separate so that a flood of
+/// key writes cannot push out the creation of a token.
 const GROUP_BYTES_MAX: usize = 2 << 20;
 /// The memory of a change without its texts.
 const CHANGE_BYTES: usize = 400;
@@ -26,7 +26,7 @@ const OBJECT_SHARE: usize = 16;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ChangeLog {
-    groups: [Group; 3],
+    groups: [Group; 4],
     next_position: u64,
     dropped_until: Option<WallTime>,
 }
@@ -79,9 +79,10 @@ impl ChangeLog {
     }
 
     fn group(&mut self, change: &Change) -> &mut Group {
-        let [catalog, keys, acls] = &mut self.groups;
+        let [catalog, keys, locks, acls] = &mut self.groups;
         match change.object.kind {
             Kind::Node | Kind::Service | Kind::Check => catalog,
+            Kind::Key if change.lock.is_some() => locks,
             Kind::Key => keys,
             Kind::Token | Kind::Policy | Kind::Role => acls,
         }
@@ -115,7 +116,7 @@ impl Group {
         let mut count = change.count;
         let mut first_time = change.first_time;
         for (position, earlier) in self.newest(&change.object) {
-            let are_writes = change.action == Action::Written && earlier.action == Action::Written;
+            let are_writes = [&*change, earlier].iter().all(|it| it.action == Action::Written && it.lock.is_none());
             if !are_writes || earlier.author != change.author || first_time.micros_since(earlier.time) > PAUSE_US_MAX {
                 break;
             }
@@ -177,12 +178,15 @@ impl Group {
 
 fn bytes(change: &Change) -> usize {
     let authors: usize = change.authors().map(|author| author.accessor_id.len() + author.description.len()).sum();
-    CHANGE_BYTES + change.object.id.len() + change.object.name.len() + change.object.node.len() + authors
+    let names = change.object.id.len() + change.object.name.len() + change.object.node.len();
+    let lock = change.lock.as_ref().map_or(0, |lock| lock.session_id.len() + lock.session.len() + lock.node.len());
+    CHANGE_BYTES + names + authors + lock + change.difference.as_ref().map_or(0, |it| it.bytes())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::changes::{LockAction, LockChange};
     use crate::kv_history::Author;
 
     fn at(second: u32) -> WallTime {
@@ -226,6 +230,8 @@ mod tests {
         check((1..=50).map(bot), &[50]);
         check((1..=12).map(|round| bot(round * 61)), &[1; 12]);
         check((1..=12).map(updated), &[1; 12]);
+        let lock = Some(Arc::new(LockChange::anonymous(LockAction::Acquired)));
+        check((1..=12).map(|second| Change { lock: lock.clone(), ..bot(second) }), &[1; 12]);
         check((1..=30).map(|second| if second == 13 { deleted(second) } else { bot(second) }), &[12, 1, 17]);
         check((1..=30).map(|second| if second == 13 { written("a", second) } else { bot(second) }), &[12, 1, 17]);
         check((1..=12).chain([100, 101]).map(bot), &[12, 1, 1]);

@@ -1,6 +1,9 @@
-//! `/v1/changes`: the objects that changed in the last hour. Quorate's own. A change has no value and no secret.
+//! `/v1/changes`: the objects that changed in the last hour. Quorate's own. A change has no value of a key,
+//! and no secret of a token.
 
+mod difference;
 mod health;
+mod lock;
 mod log;
 
 use std::sync::Arc;
@@ -8,7 +11,9 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use shared_time::WallTime;
 
+pub use self::difference::{Difference, FieldChange};
 pub use self::health::{HealthChange, HealthChanges};
+pub use self::lock::{LockAction, LockChange};
 pub use self::log::{ChangeLog, WINDOW_US};
 use crate::kv_history::Author;
 
@@ -24,6 +29,8 @@ pub struct RecentChanges {
     pub since: WallTime,
     /// The time of the newest change that was dropped for lack of room.
     pub dropped_until: Option<WallTime>,
+    /// Changes of locks before this time may be missing. `None` if they are not told from other writes, as in 0.7.0.
+    pub locks_since: Option<WallTime>,
     /// The token may not see all changes.
     pub filtered: bool,
     /// The changes, oldest first.
@@ -44,12 +51,29 @@ pub struct Change {
     pub author: Option<Arc<Author>>,
     /// Empty, except from servers of 0.7.0: they fold all repetitions, and name the latest other authors here.
     pub earlier_authors: Vec<Arc<Author>>,
+    /// Set if the key was locked or unlocked.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lock: Option<Arc<LockChange>>,
+    /// Set for the update of a service, policy or role, if both of its versions are known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub difference: Option<Arc<Difference>>,
 }
 
 impl Change {
     pub fn new(object: Object, action: Action, index: u64, time: WallTime) -> Self {
         let object = Arc::new(object);
-        Self { object, action, index, time, count: 1, first_time: time, author: None, earlier_authors: Vec::new() }
+        Self {
+            object,
+            action,
+            index,
+            time,
+            count: 1,
+            first_time: time,
+            author: None,
+            earlier_authors: Vec::new(),
+            lock: None,
+            difference: None,
+        }
     }
 
     pub fn key(&self) -> ChangeKey {
@@ -59,8 +83,12 @@ impl Change {
     /// Whether this entry stands for `earlier` too: it is the same, or has folded it.
     pub fn covers(&self, earlier: &Self) -> bool {
         let is_alike = self.object == earlier.object && self.action == earlier.action && self.author == earlier.author;
-        let is_folded = self.count > earlier.count && self.index > earlier.index;
-        is_alike && self.first_time <= earlier.first_time && (self.index == earlier.index || is_folded)
+        let has_same_effect = self.lock == earlier.lock && self.difference == earlier.difference;
+        let is_folded = self.lock.is_none() && self.count > earlier.count && self.index > earlier.index;
+        is_alike
+            && has_same_effect
+            && self.first_time <= earlier.first_time
+            && (self.index == earlier.index || is_folded)
     }
 
     /// The authors of the change and of its repetitions, newest first.

@@ -1,9 +1,11 @@
 //! `/v1/changes`: the objects that changed in the last hour. Quorate's own.
 
+use std::sync::Arc;
+
 use agent_backend::calls::health::{ListCheckAges, ListHealthChanges};
 use agent_backend::operations::changes::ListChanges;
 use axum::response::Response;
-use shared_api::changes::{Kind, Object};
+use shared_api::changes::{Kind, LockChange, Object};
 use shared_time::WallTime;
 
 use super::kv::history::{conflict, invalid, number};
@@ -12,6 +14,7 @@ use crate::handler::request::ApiRequest;
 use crate::handler::response::{self, QueryMeta};
 
 const TOKENS_PATH: &str = "/v1/acl/tokens";
+const SESSIONS_PATH: &str = "/v1/session/list";
 
 pub(crate) async fn list(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let after = number(&request, "after", 0, u64::MAX)?.unwrap_or(0);
@@ -21,6 +24,15 @@ pub(crate) async fn list(request: ApiRequest) -> Result<Response, ErrorResponse>
         for change in &mut recent.changes {
             change.author = None;
             change.earlier_authors.clear();
+        }
+    }
+    for change in &mut recent.changes {
+        let context = &request.context;
+        if change.difference.is_some() && definition_paths(&change.object).iter().any(|it| context.is_blocked(it)) {
+            change.difference = None;
+        }
+        if let Some(lock) = change.lock.as_mut().filter(|_| context.is_blocked(SESSIONS_PATH)) {
+            *lock = Arc::new(LockChange::anonymous(lock.action));
         }
     }
     response::json(&request, &recent)
@@ -48,6 +60,16 @@ pub(crate) async fn health(request: ApiRequest) -> Result<Response, ErrorRespons
     let mut recent = reply.answer;
     recent.changes.retain(|change| change.time >= from && !request.context.is_blocked(&checks_path(&change.node)));
     response::json_with_meta(&request, meta, &recent)
+}
+
+/// The API paths, besides that of its list, at which the fields of an object are read.
+fn definition_paths(Object { kind, id, name, .. }: &Object) -> Vec<String> {
+    match kind {
+        Kind::Policy => vec![format!("/v1/acl/policy/{id}"), format!("/v1/acl/policy/name/{name}")],
+        Kind::Role => vec![format!("/v1/acl/role/{id}"), format!("/v1/acl/role/name/{name}")],
+        Kind::Service => vec![format!("/v1/health/service/{name}")],
+        Kind::Node | Kind::Check | Kind::Key | Kind::Token => Vec::new(),
+    }
 }
 
 fn checks_path(node: &str) -> String {

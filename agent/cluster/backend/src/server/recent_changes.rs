@@ -9,7 +9,7 @@ use agent_runtime::clock;
 use agent_store::{Changes, Store};
 use parking_lot::Mutex;
 use shared_acl::{Access, Authorizer, Resource, Scope};
-use shared_api::changes::{ChangeLog, Kind, Object, RecentChanges, WINDOW_US};
+use shared_api::changes::{ChangeLog, Kind, LockChange, Object, RecentChanges, WINDOW_US};
 use shared_time::WallTime;
 
 use crate::requests::Consistency;
@@ -42,10 +42,12 @@ impl ChangeRecorder {
         recorded.log.expire(now);
         let since = recorded.replaced_at.max(WallTime::from_micros(now.micros() - WINDOW_US));
         let changes = recorded.log.after(after);
+        let dropped_until = recorded.log.dropped_until().filter(|until| *until > since);
         RecentChanges {
             index: changes.last().map_or(after, |change| change.index),
             since,
-            dropped_until: recorded.log.dropped_until().filter(|until| *until > since),
+            dropped_until,
+            locks_since: Some(dropped_until.unwrap_or(since)),
             filtered: false,
             changes,
         }
@@ -63,8 +65,8 @@ impl Handler<ListChanges> for ChangeRecorder {
     }
 }
 
-/// Removes the changes and authors that the token may not read. `key_access` is the access that it needs to see the
-/// name of a key.
+/// Removes the changes, authors and sessions that the token may not read. `key_access` is the access that it needs to
+/// see the name of a key.
 fn filter(recent: &mut RecentChanges, token: &Authorizer, key_access: Access) {
     let reads_acls = token.allows_scope(Scope::Acl, Access::Read);
     let is_visible = |Object { kind, id, name, node }: &Object| match kind {
@@ -80,6 +82,11 @@ fn filter(recent: &mut RecentChanges, token: &Authorizer, key_access: Access) {
     // changed.
     let reads_catalog = token.reads_all(Resource::Node) && token.reads_all(Resource::Service);
     recent.filtered = !(reads_acls && reads_catalog && token.allows_all_below(Resource::Key, "", key_access));
+    for lock in recent.changes.iter_mut().filter_map(|change| change.lock.as_mut()) {
+        if !token.allows(Resource::Session, &lock.node, Access::Read) {
+            *lock = Arc::new(LockChange::anonymous(lock.action));
+        }
+    }
     if !reads_acls {
         for change in &mut recent.changes {
             change.author = None;

@@ -100,7 +100,7 @@ impl Acl {
         };
         self.index = at.index;
         changes.touch(Topic::Acl);
-        self.changed_since(&before).for_each(|(object, action)| changes.record(at, object, action));
+        self.record_changes(&before, at, changes);
         outcome
     }
 
