@@ -158,6 +158,39 @@ def changes(cluster: Shop) -> str:
         return terminal.picture("deploy pipeline .*shop/features/coupons", "policy created: reports")
 
 
+def post_mortem(cluster: Shop) -> str:
+    start = time.strftime("%H:%M:%S", time.gmtime())
+    rules = 'key_prefix "invoices/" {{\n  policy = "{}"\n}}'
+    policy = cluster.put("acl/policy", {"Name": "billing", "Rules": rules.format("write")})
+    node = {"Node": "mainframe", "Address": "192.0.2.9"}
+    for version in ("2.4.0", "2.4.1"):
+        cluster.put("catalog/register", node | {"Service": {"Service": "billing", "Meta": {"version": version}}})
+    cluster.put(f"acl/policy/{policy['ID']}", {"Name": "billing", "Rules": rules.format("read")})
+    cluster.put("catalog/deregister", node)
+    with connected(cluster, 16) as terminal:
+        terminal.run("changes")
+        terminal.press("/")
+        terminal.enter(f"{start}-{time.strftime('%H:%M:%S', time.gmtime())}")
+        return terminal.picture("Meta.version 2.4.0 to 2.4.1", "policy updated: billing: Rules")
+
+
+def locks(cluster: Shop) -> str:
+    """Leaves a warning for ten minutes, so it is drawn after the scenes that show a healthy cluster."""
+
+    def acquire(key: str, name: str, node: str) -> str:
+        session: str = cluster.put("session/create", {"Name": name, "Node": node, "LockDelay": "0s"})["ID"]
+        cluster.put(f"kv/{key}?acquire={session}", "")
+        return session
+
+    acquire("service/reports/leader", "reports", FOLLOWER)
+    for node in ((HEALTHY_NODE, FOLLOWER) * 10)[:19]:
+        cluster.put(f"session/destroy/{acquire('service/scheduler/leader', 'scheduler', node)}", "")
+    acquire("service/scheduler/leader", "scheduler", FOLLOWER)
+    with connected(cluster, 12) as terminal:
+        terminal.run("locks")
+        return terminal.picture("service/scheduler/leader .*scheduler .* 19 ")
+
+
 def who_may(cluster: Shop) -> str:
     with connected(cluster, 15) as terminal:
         terminal.run("who-may key:read shop/config.json")
@@ -263,6 +296,7 @@ SCENES: dict[str, Callable[[Shop], str]] = {
     scene.__name__.replace("_", "-"): scene
     for scene in (
         *(overview, attach, failing_check, drain, log, edit_key, key_history, backup, changes, who_may, tokens),
-        *(rollout, search, apply, scripts, remove_server, restart, doctor, election, replay, recovery, console),
+        *(rollout, search, apply, scripts, post_mortem, remove_server, restart, doctor, election, replay, recovery),
+        *(locks, console),
     )
 }

@@ -103,9 +103,9 @@ fn each_change_of_status_and_each_write_has_a_row_in_events_and_the_report() {
             assert_eq!(changes, ["passing to critical", "critical to passing", "passing to critical"], "{text}");
         }
     }
-    for verb in ["events", "changes"] {
-        let (_, text) = agent.run(&[verb]);
-        assert_eq!(text.lines().filter(|row| row.contains("app/db")).count(), 3, "{text}");
+    for verb in [&["events"][..], &["changes"], &["report", "-"]] {
+        let (_, text) = agent.run(verb);
+        assert_eq!(text.matches("app/db").count(), 3, "{text}");
     }
 }
 
@@ -120,13 +120,34 @@ fn a_deletion_says_whether_the_history_is_on() {
     console.press("8");
     console.wait_for_text("b/");
     console.press("X");
-    console.wait_for_text("The history is off: `agent kv history -enable a/`");
+    console.wait_for_text("The history is off: ctrl-t turns it on.");
     confirm(&console, "Delete  y", "y");
     console.wait_for_text("deleted: 1");
-    console.wait_for_text("The history is off: `agent kv history -enable a/`");
+    console.wait_for_text("The history is off: ctrl-t turns it on.");
     eventually("the folder is gone", || console.contents().matches("a/").count() == 1);
     console.press("jX");
     console.wait_for_text("The history is on");
+}
+
+#[test]
+fn one_key_turns_the_history_on_in_a_deletion_and_in_the_history() {
+    let agent = DevAgent::start("");
+    for key in ["a/x", "b/x"] {
+        agent.put(&format!("kv/{key}"), "v");
+    }
+    let console = agent.console();
+    console.press("8");
+    console.wait_for_text("b/");
+    for (keys, prefix) in [("X", "a/"), ("jv", "b/")] {
+        console.press(keys);
+        console.wait_for_text("ctrl-t turns it on");
+        console.press("\x14");
+        confirm(&console, "Enable history  y", "y");
+        console.wait_for_text(&format!("history of /{prefix}: on from now"));
+        let history = agent.get(&format!("kv-history/{prefix}x")).expect("the history");
+        assert_eq!(history["Prefixes"][0]["Prefix"], prefix);
+    }
+    console.wait_for_text("/b/ is recorded since");
 }
 
 #[test]

@@ -24,7 +24,7 @@ fn deleted_folder_is_put_back_without_undoing_its_neighbours() {
     let agent = DevAgent::start("");
     let console = agent.console();
     console.press("8H");
-    console.wait_for_text("The history is off for these keys. `agent kv history -enable /`");
+    console.wait_for_text("The history is off for these keys: ctrl-t turns it on.");
     agent.put("kv-history/app/", "");
     for key in ["app/users/a", "app/users/z/z", "app/other"] {
         agent.put(&format!("kv/{key}"), "old");

@@ -30,6 +30,7 @@ mod lost_agent;
 mod open_backup;
 mod overview;
 mod plans;
+mod post_mortems;
 mod printed_commands;
 mod pseudo_terminal;
 mod pty;

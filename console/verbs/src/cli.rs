@@ -324,8 +324,9 @@ const VERBS: &[Verb] = &[
         group: Group::Files,
         arguments: "[FILE]",
         help: "write timeline, elections, findings and events as HTML\n\
+               --filter selects the events, as in 16:15-16:20. They name keys and ACLs, but have no values.\n\
                An existing file is not overwritten; - is standard output.",
-        flags: &["addr", "recording"],
+        flags: &["addr", "recording", "filter"],
         run: Run::Function(|options| {
             Ok(print_report(report::write(&target(options)?, &replay::directories(options), options)?))
         }),

@@ -34,11 +34,10 @@ pub(crate) fn follow_events(target: &Target, recordings: &[PathBuf], filter: Fil
     Ok(())
 }
 
-/// Connects, and fills the event log from the agent, as the Events screen does, and from the recording. Prints a remark
-/// if the agent has no past events. Also returns whether every source of the past has answered.
-pub(crate) fn observe_events(target: &Target, recordings: &[PathBuf]) -> Result<(Observer, bool)> {
+/// Connects, and fills the event log from the agent, as the Events screen does. Also returns whether every source of
+/// the past has answered.
+pub(crate) fn read_past(target: &Target) -> Result<(Observer, bool)> {
     let mut observer = Observer::connect(target, Screen::Events)?;
-    let is_ours = |model: &Model| model.cluster.agent().and_then(|agent| agent.kind) == Some(AgentKind::Quorate);
     let deadline = clock::after(REQUEST_TIMEOUT);
     let is_in_time = observer.follow_until(deadline, |observer| {
         let cluster = &observer.model.cluster;
@@ -46,9 +45,19 @@ pub(crate) fn observe_events(target: &Target, recordings: &[PathBuf]) -> Result<
         let has_own_past = cluster.past_events != PastEvents::Awaited || !is_ours(&observer.model);
         cluster.is_refused() || (has_health && has_own_past && observer.has_seen(Source::List(KindId::Changes)))
     });
-    let model = &mut observer.model;
-    let has_failed = |source| model.cluster.poll_errors.get(&source) == Some(&PollError::Failed);
+    let has_failed = |source| observer.model.cluster.poll_errors.get(&source) == Some(&PollError::Failed);
     let is_whole = is_in_time && !has_failed(Source::Checks) && !has_failed(Source::List(KindId::Changes));
+    Ok((observer, is_whole))
+}
+
+fn is_ours(model: &Model) -> bool {
+    model.cluster.agent().and_then(|agent| agent.kind) == Some(AgentKind::Quorate)
+}
+
+/// Like [`read_past`], and adds the events of the recording. Prints a remark if past events are missing.
+pub(crate) fn observe_events(target: &Target, recordings: &[PathBuf]) -> Result<(Observer, bool)> {
+    let (mut observer, is_whole) = read_past(target)?;
+    let model = &mut observer.model;
     if !is_whole {
         remark("the list is incomplete: a request for past events has failed; see console status");
     }

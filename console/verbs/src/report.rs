@@ -10,8 +10,11 @@ use console_client::session::headless::Target;
 use console_config::options::Options;
 use console_doctor::{Examination, examine};
 use console_recording::{Recording, Redactor};
-use console_ui::cluster::event_log::{self, Entry, Kind, Topic};
+use console_ui::cluster::event_log::{Entry, Kind, Topic, difference};
 use console_ui::model::Model;
+use console_ui::subjects::changes::notes::notes;
+use console_ui::subjects::events::kind::EVENTS;
+use console_ui::table::filter::Filter;
 use console_ui::update::past;
 use maud::{DOCTYPE, Html, html};
 use shared_api::conditions::Severity;
@@ -21,15 +24,15 @@ use shared_cluster::markup::{code_spans, timeline_svg};
 use shared_cluster::timeline::Timeline;
 use shared_cluster::wording::{self, election_text};
 use shared_diagnosis::Finding;
-use shared_events::Level;
 use shared_files::{Access, IfExists};
 use shared_text::format::clean;
 use shared_time::WallTime;
 
+use crate::events::read_past;
 use crate::status::{self, Report};
+use crate::tables::{check_fields, parse_filter, set_filter};
 
 const SINCE_DEFAULT: Duration = Duration::from_secs(3_600);
-const EVENTS_MAX: usize = 1_000;
 const STYLE: &str = include_str!("report.css");
 
 /// Writes a new file; `-` is standard output.
@@ -37,6 +40,7 @@ pub fn write(target: &Target, recordings: &[PathBuf], options: &Options) -> Resu
     if options.json || options.arguments.len() > 1 {
         bail!("report writes one HTML file; console doctor --json has the findings");
     }
+    let filter = options.filter.as_deref().map(parse_filter).transpose()?.unwrap_or_default();
     let Examination { findings, mut model, .. } = examine(target, recordings)?;
     let since_us = u64::try_from(options.since.unwrap_or(SINCE_DEFAULT).as_micros()).unwrap_or(u64::MAX);
     let start = WallTime::from_micros(model.cluster.now.micros().saturating_sub_unsigned(since_us).max(0));
@@ -51,11 +55,12 @@ pub fn write(target: &Target, recordings: &[PathBuf], options: &Options) -> Resu
             "The past is what the agents remember; HashiCorp's remember none. `console record` keeps it.".to_owned()
         }
     };
+    let events = Events::read(target, &model, recorded.as_ref(), filter)?;
     match recorded {
         Some(recorded) => past::add_recorded_timeline(&mut model, recorded.cluster),
         None => past::infer_timeline(&mut model),
     }
-    let page = page(&model, &findings, start, &source, &Redactor::new(&target.agents)).into_string();
+    let page = page(&model, &findings, &events, start, &source, &Redactor::new(&target.agents)).into_string();
     let time = model.cluster.now.to_string().split('.').next().unwrap_or_default().replace(':', "-");
     let path = options.arguments.first().cloned().unwrap_or_else(|| format!("report-{time}Z.html"));
     if path == "-" {
@@ -66,12 +71,47 @@ pub fn write(target: &Target, recordings: &[PathBuf], options: &Options) -> Resu
     Ok(Report { text: format!("{path}\n"), code: 0 })
 }
 
-fn page(model: &Model, findings: &[Finding], start: WallTime, source: &str, redactor: &Redactor) -> Html {
+/// The rows of Events, with remarks on what they lack.
+struct Events {
+    model: Model,
+    remarks: Vec<String>,
+}
+
+impl Events {
+    /// Falls back on what the doctor has seen, since a report is most needed of a cluster that hardly answers.
+    fn read(target: &Target, examined: &Model, recorded: Option<&Model>, filter: Filter) -> Result<Self> {
+        let (mut model, failure) = match read_past(target) {
+            Ok((observer, true)) => (observer.model, None),
+            Ok((observer, false)) => (observer.model, Some("a request has failed".to_owned())),
+            Err(error) => (examined.clone(), Some(format!("{error:#}"))),
+        };
+        recorded.iter().for_each(|recorded| past::add_recorded_events(&mut model, &recorded.cluster));
+        let mut remarks = notes(&model);
+        remarks.extend(failure.map(|why| format!("Past events are missing: {why}.")));
+        remarks.extend((!filter.text.is_empty()).then(|| format!("Filter: {}", filter.text)));
+        set_filter(&mut model, &EVENTS, filter)?;
+        check_fields(&model, &EVENTS)?;
+        Ok(Self { model, remarks })
+    }
+
+    /// The rows from a time on, newest first. Of the console's own messages only the gaps concern the reader.
+    fn since(&self, start: WallTime) -> impl Iterator<Item = &Entry> {
+        let rows = self.model.cluster.event_log.view.by_time().rev().take_while(move |entry| entry.at >= start);
+        rows.map(AsRef::as_ref).filter(|entry| entry.kind != Kind::Console || entry.subject.topic == Topic::Gap)
+    }
+}
+
+fn page(
+    model: &Model,
+    findings: &[Finding],
+    events: &Events,
+    start: WallTime,
+    source: &str,
+    redactor: &Redactor,
+) -> Html {
     let title = format!("Cluster report: {}", model.cluster.datacenter.as_deref().unwrap_or("?"));
     let elections: Vec<&Election> =
         model.cluster.raft.elections.newest().filter(|election| election.until >= start).collect();
-    let entries = model.cluster.event_log.store().during(start..=WallTime::from_micros(i64::MAX));
-    let events = event_log::folded(entries.filter(|entry| is_reported(entry)));
     let text = |text: &str| clean(&redactor.clean(text)).into_owned();
     html! {
         (DOCTYPE)
@@ -98,21 +138,24 @@ fn page(model: &Model, findings: &[Finding], start: WallTime, source: &str, reda
                     td { (clean(row.name())) } td { (clean(&row.address)) } td { (wording::role_word(row)) }
                     td { (wording::vote_word(row.vote)) } td { (wording::number(row.behind)) }
                 })))
-                h2 { "Events" @if events.len() > EVENTS_MAX { ": the newest " (EVENTS_MAX) " of " (events.len()) } }
-                (table(&["At", "From", "Kind", "Event"], events.iter().rev().take(EVENTS_MAX).map(|entry| html! {
-                    td .tight { (time(entry.at)) } td .tight { (clean(&entry.node)) } td { (entry.kind.word()) }
-                    td { (text(&entry.text)) @if entry.times > 1 { " (" (entry.times) "x)" } }
-                })))
+                h2 { "Events" }
+                @for remark in &events.remarks { p .faint { (text(remark)) } }
+                (table(&["At", "From", "Kind", "Event"], events.since(start).map(|entry| event(entry, &text))))
             }
         }
     }
 }
 
-/// Locks and changes are left out, because they name keys, which must stay out of a ticket. Of the console's own
-/// messages only the gaps concern the reader.
-fn is_reported(entry: &Entry) -> bool {
-    let is_left_out = matches!(entry.kind, Kind::Console | Kind::Lock | Kind::Session | Kind::Change(_));
-    entry.level >= Level::Info && (!is_left_out || entry.subject.topic == Topic::Gap)
+fn event(entry: &Entry, text: &dyn Fn(&str) -> String) -> Html {
+    html! {
+        td .tight { (time(entry.at)) } td .tight { (text(&entry.node)) } td { (entry.kind.word()) }
+        td {
+            (text(&entry.text)) @if entry.times > 1 { " (" (entry.times) "x)" }
+            @for line in entry.change.iter().flat_map(|change| difference::texts(change)) {
+                div .faint { code { (text(&line)) } }
+            }
+        }
+    }
 }
 
 /// The start of the timeline's axis: `start`, or later if nothing was observed that early. The axis keeps at least the

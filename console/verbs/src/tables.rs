@@ -45,7 +45,7 @@ pub(crate) fn set_filter(model: &mut Model, kind: &'static ObjectKind, mut filte
 }
 
 /// Fails if the filter has what looks like a condition on a field that the list lacks, and no row has it as a text.
-fn check_fields(model: &Model, kind: &'static ObjectKind) -> Result<()> {
+pub(crate) fn check_fields(model: &Model, kind: &'static ObjectKind) -> Result<()> {
     let Some(list) = kind.list.filter(|list| list.len(model) == 0) else { return Ok(()) };
     let filter = &list.settings(model).filter;
     let Some(field) = &filter.unknown_field else { return Ok(()) };

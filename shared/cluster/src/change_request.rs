@@ -5,6 +5,7 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use shared_api::kv_history::HISTORY_PATH;
 use shared_go::url;
 use shared_i18n::t;
 
@@ -60,6 +61,10 @@ pub enum ChangeRequest {
     DeleteFolder {
         prefix: String,
     },
+    /// Turns the history on for the keys with this prefix.
+    EnableHistory {
+        prefix: String,
+    },
     /// Ends a session, which releases or deletes its keys.
     EndSession {
         id: String,
@@ -91,6 +96,7 @@ impl ChangeRequest {
             | Self::ForceLeave { .. }
             | Self::Maintain { .. }
             | Self::WriteKey { .. }
+            | Self::EnableHistory { .. }
             | Self::EndSession { .. } => Method::Put,
             Self::Transfer { .. } => Method::Post,
             Self::RemovePeer { .. } | Self::DeleteKey { .. } | Self::DeleteFolder { .. } => Method::Delete,
@@ -135,6 +141,7 @@ impl ChangeRequest {
             }
             Self::DeleteKey { key, index } => (format!("/v1/kv/{key}"), vec![("cas", index.to_string())]),
             Self::DeleteFolder { prefix } => (format!("/v1/kv/{prefix}"), vec![("recurse", String::new())]),
+            Self::EnableHistory { prefix } => (format!("{HISTORY_PATH}{prefix}"), Vec::new()),
             Self::EndSession { id } => (format!("/v1/session/destroy/{id}"), Vec::new()),
         }
     }
@@ -179,6 +186,7 @@ impl ChangeRequest {
                 ("kv delete", format!("-cas -modify-index={index} {}", key_argument(key)))
             }
             Self::DeleteFolder { prefix } => ("kv delete", format!("-recurse {}", key_argument(prefix))),
+            Self::EnableHistory { prefix } => ("kv history -enable", key_argument(prefix)),
             // Consul has no command for sessions.
             Self::EndSession { .. } => return None,
         };

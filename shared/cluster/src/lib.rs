@@ -16,6 +16,7 @@ pub mod deletion;
 pub mod dependents;
 pub mod election;
 pub mod flapping;
+pub mod handovers;
 pub mod impact;
 pub mod inquiry;
 pub mod leadership;

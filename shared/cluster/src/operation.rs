@@ -22,6 +22,8 @@ pub enum OperationKind {
     /// Edits the value of a key, and writes it if nobody else changed it meanwhile.
     WriteKey,
     DeleteKey,
+    /// Turns the history of keys on for a folder.
+    EnableHistory,
     Task(Task),
 }
 
@@ -88,6 +90,7 @@ impl OperationKind {
                 | Self::Maintain
                 | Self::CreateKey
                 | Self::WriteKey
+                | Self::EnableHistory
                 | Self::Task(
                     Task::Snapshot | Task::CopyKeys | Task::ExportKeys | Task::ExplainToken | Task::Datacenters
                 )

@@ -62,6 +62,7 @@ const BLOCKS_RAFT: &[Rule] =
 const EFFECTS: &[(&[Rule], &[Rule], Link)] = &[
     (&[RecentInterruption], &[RecentInterruption, LogError], Link::Restart),
     (&[PathFailed, ServiceNotSynced, RateLimit], NOT_SYNCED, Link::Condition),
+    (&[LockFlapping], &[RecentInterruption], Link::Subject),
     (&[PathFailed], &[AgentSilent], Link::Subject),
     (CUT_OFF, WITHOUT_CAUSE, Link::Mention),
     (&[DescriptorsNearLimit], &[PathFailed, AgentSilent, NoKnownServers, GossipUdpBlocked], Link::Subject),

@@ -134,25 +134,31 @@ pub(super) fn services_down(facts: &Facts<'_>) -> Vec<Finding> {
     facts.services().filter(|(_, instances)| instances.is_down).take(FINDINGS_MAX).filter_map(finding).collect()
 }
 
-/// The checks that need a finding of their own. That excludes the `serfHealth` check of a failed member, and a flapping
-/// check that a condition reports.
+/// The checks that need a finding of their own. That excludes the `serfHealth` check of a failed member.
 fn own_checks<'a>(facts: &'a Facts<'_>) -> impl Iterator<Item = &'a CheckReport<'a>> {
-    let flapping = facts.reported().filter(|it| it.kind == Kind::CheckFlapping);
-    let flapping: BTreeSet<(&str, &str)> = flapping.map(|it| (it.node.as_str(), it.subject.as_str())).collect();
     let is_implied = |check: &CheckReport<'_>| check.id == SERF_HEALTH && check.member == Some(MemberStatus::Failed);
-    facts.checks.iter().filter(move |check| !is_implied(check) && !flapping.contains(&(check.node, check.id)))
+    facts.checks.iter().filter(move |check| !is_implied(check))
 }
 
+/// Finds the checks that were seen to flap, or whose agents report it.
 pub(super) fn flapping(facts: &Facts<'_>) -> Vec<Finding> {
+    let reported = facts.survey.flapping_checks();
     let finding = |check: &CheckReport<'_>| {
-        let remark = t!(", flapped {count}x in 10m", count = check.flaps?);
-        Some(check.finding(facts, Rule::CheckFlapping, Warning, &remark, remedies::fix(facts, Kind::CheckFlapping)))
+        let flaps = match check.flaps {
+            Some(count) => t!("flapped {count}x in 10m", count),
+            None if reported.contains(&(check.node, check.id)) => t!("{id} is flapping", id = check.id),
+            None => return None,
+        };
+        let found = check.finding(facts, Rule::CheckFlapping, Warning, "", remedies::fix(facts, Kind::CheckFlapping));
+        Some(Finding { evidence: format!("{flaps}; {}", found.evidence), ..found })
     };
     own_checks(facts).filter_map(finding).take(FINDINGS_MAX).collect()
 }
 
 pub(super) fn failing(facts: &Facts<'_>) -> Vec<Finding> {
-    let failing = own_checks(facts).filter(|check| check.health <= Health::Warning && check.flaps.is_none());
+    let reported = facts.survey.flapping_checks();
+    let flaps = |check: &CheckReport<'_>| check.flaps.is_some() || reported.contains(&(check.node, check.id));
+    let failing = own_checks(facts).filter(|check| check.health <= Health::Warning && !flaps(check));
     let (planned, mut failures): (Vec<_>, Vec<&CheckReport<'_>>) =
         failing.take(CHECKS_MAX).partition(|check| is_maintenance(check.id));
     let down: BTreeSet<&str> = facts.services().filter(|(_, it)| it.is_down).map(|(name, _)| name.as_str()).collect();

@@ -35,8 +35,13 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     // Advice about an empty lookup is dropped for an agent that the doctor has reached, whose list of failed requests
     // has more detail.
     let is_read = |node: &str| facts.agent(node).is_some_and(|agent| agent.log.is_read);
-    let is_known_better =
-        |it: &Condition| it.kind == Kind::EmptyLookup && is_read(&it.node) && severity(facts, it) == Severity::Advice;
+    // A flapping check that the facts have is reported under its service.
+    let checks: BTreeSet<(&str, &str)> = facts.checks.iter().map(|check| (check.node, check.id)).collect();
+    let is_known_better = |it: &Condition| match it.kind {
+        Kind::EmptyLookup => is_read(&it.node) && severity(facts, it) == Severity::Advice,
+        Kind::CheckFlapping => checks.contains(&(it.node.as_str(), it.subject.as_str())),
+        _ => false,
+    };
     let lasts = |it: &&Condition| !is_settled(it, facts.members.iter().map(|member| member.state));
     for condition in facts.reported().filter(|it| !is_known_better(it)).chain(&logged).filter(lasts) {
         by_kind.entry(condition.kind).or_default().push(condition);

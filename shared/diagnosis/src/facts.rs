@@ -1,6 +1,7 @@
 //! The input of the rules.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use shared_api::changes::RecentChanges;
 use shared_api::conditions::{Condition, Conditions, Kind};
@@ -10,6 +11,7 @@ use shared_api::top::Top;
 use shared_cluster::datacenter::Datacenter;
 use shared_cluster::debug_config::DebugConfig;
 use shared_cluster::election::ElectionLog;
+use shared_cluster::handovers::LockHistories;
 use shared_cluster::quorum::Verdict;
 use shared_cluster::raft::ObservedRaft;
 use shared_cluster::registration::Unregistered;
@@ -147,6 +149,8 @@ pub struct Survey {
     pub top: Top,
     /// The changes of the last hour by the console's clock, if the servers keep them.
     pub recent: Option<RecentChanges>,
+    /// The locks that have changed in the last hour, as far as they are known.
+    pub locks: Arc<LockHistories>,
     pub interruptions: Vec<super::Interruption>,
     /// The instances of each service of the catalog, if that was read.
     pub services: Option<BTreeMap<String, super::Instances>>,
@@ -154,6 +158,15 @@ pub struct Survey {
     pub nodes_by_id: BTreeMap<String, BTreeSet<String>>,
     pub bad_addresses: Vec<super::BadAddress>,
     pub empty_queries: Vec<super::EmptyQuery>,
+}
+
+impl Survey {
+    /// The node and the ID of each check that its agent reports as flapping.
+    pub fn flapping_checks(&self) -> BTreeSet<(&str, &str)> {
+        let reported = self.conditions.iter().flat_map(|all| &all.conditions);
+        let flapping = reported.filter(|it| it.kind == Kind::CheckFlapping);
+        flapping.map(|it| (it.node.as_str(), it.subject.as_str())).collect()
+    }
 }
 
 /// The answers of one agent. `None` is unknown.

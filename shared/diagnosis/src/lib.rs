@@ -19,6 +19,7 @@ mod harmless;
 mod hosts;
 mod instances;
 mod interruptions;
+mod locks;
 mod log;
 mod losses;
 mod name_claims;

@@ -6,8 +6,8 @@ use serde::Serialize;
 use shared_api::conditions::Kind;
 
 use super::{
-    Facts, Finding, backups, catalog, checks, deletions, federation, gossip, hosts, instances, interruptions, log,
-    paths, proportions, quorum, repetitions, replicas, requests, security, servers, settings,
+    Facts, Finding, backups, catalog, checks, deletions, federation, gossip, hosts, instances, interruptions, locks,
+    log, paths, proportions, quorum, repetitions, replicas, requests, security, servers, settings,
 };
 
 /// Defines [`Rule`] by one row for each: `Name = "id", function => kinds of conditions`.
@@ -90,6 +90,7 @@ rules! {
     ServiceNotSynced = "service-not-synced", catalog::service_not_synced => RegistrationToken | CatalogSync;
     NodeNotSynced = "node-not-synced", catalog::node_not_synced;
     CheckFlapping = "check-flapping", checks::flapping => CheckFlapping;
+    LockFlapping = "lock-flapping", locks::flapping;
     ServiceDown = "service-down", checks::services_down;
     DnsDenied = "dns-denied", paths::dns_denied => DnsDenied;
     DnsMismatch = "dns-mismatch", paths::dns_mismatch;

@@ -1,6 +1,7 @@
 //! Reads the history of keys.
 
 use console_plan::Plan;
+use console_ui::messages::key_plan::HistoryNote;
 use console_ui::messages::key_query::{BulkWrite, Selection};
 use shared_api::kv_history::{HISTORY_PATH, History, Prefix, View};
 use shared_client::{Client, Request};
@@ -37,7 +38,7 @@ pub(crate) async fn folder_of(client: &Client, write: &BulkWrite) -> Result<Sele
 }
 
 /// Tells whether the history can undo the plan that deletes `names`, and how to turn it on. The names are of one folder.
-pub(crate) async fn note_on_deletion(client: &Client, names: &[String], plan: &Plan) -> Option<(Mark, String)> {
+pub(crate) async fn note_on_deletion(client: &Client, names: &[String], plan: &Plan) -> Option<HistoryNote> {
     let first = names.first().filter(|_| !plan.steps.is_empty())?;
     let folder = match names {
         [only] if only.ends_with('/') => Selection::prefix(only),
@@ -48,8 +49,10 @@ pub(crate) async fn note_on_deletion(client: &Client, names: &[String], plan: &P
     let keys: Vec<&str> = plan.steps.iter().map(|step| step.name.text.as_str()).collect();
     Some(match prefixes(client, &asked).await {
         Ok(Some(prefixes)) => coverage(&prefixes, &keys, &folder),
-        Ok(None) => (Mark::Quiet, t!("No history of keys here: only U undoes a deletion, until you quit.").to_owned()),
-        Err(cause) => (Mark::Unknown, t!("Whether the history is on is unknown: {cause}", cause)),
+        Ok(None) => {
+            note(Mark::Quiet, t!("No history of keys here: only U undoes a deletion, until you quit.").to_owned())
+        }
+        Err(cause) => note(Mark::Unknown, t!("Whether the history is on is unknown: {cause}", cause)),
     })
 }
 
@@ -62,20 +65,22 @@ async fn prefixes(client: &Client, keys: &Selection) -> Result<Option<Vec<Prefix
     }
 }
 
-fn coverage(prefixes: &[Prefix], keys: &[&str], folder: &Selection) -> (Mark, String) {
-    let command = format!("agent kv history -enable{}", Selection::key(&folder.name).arguments());
+fn note(mark: Mark, text: String) -> HistoryNote {
+    HistoryNote { mark, text, unrecorded_folder: None }
+}
+
+fn coverage(prefixes: &[Prefix], keys: &[&str], folder: &Selection) -> HistoryNote {
+    let off = |text| HistoryNote { unrecorded_folder: Some(folder.name.clone()), ..note(Mark::Warning, text) };
     let count_in = |prefix: &Prefix| keys.iter().filter(|key| key.starts_with(&prefix.prefix)).count() as u64;
     let with_room: Vec<&Prefix> = prefixes.iter().filter(|prefix| count_in(prefix) <= prefix.limits.versions).collect();
     let is_recorded = |key: &&&str| prefixes.iter().any(|prefix| key.starts_with(&prefix.prefix));
     let count = keys.len() - keys.iter().filter(is_recorded).count();
     let all_fit = keys.iter().all(|key| with_room.iter().any(|prefix| key.starts_with(&prefix.prefix)));
     match count {
-        0 if all_fit => (Mark::Good, t!("The history is on: H on Keys restores deleted keys.").to_owned()),
-        0 => (Mark::Warning, t!("The history is on, but its -max-versions is too low for these keys.").to_owned()),
-        _ if count == keys.len() => (Mark::Warning, t!("The history is off: `{command}` turns it on.", command)),
-        _ => {
-            (Mark::Warning, t!("The history is off for {count} of the keys: `{command}` turns it on.", count, command))
-        }
+        0 if all_fit => note(Mark::Good, t!("The history is on: H on Keys restores deleted keys.").to_owned()),
+        0 => note(Mark::Warning, t!("The history is on, but its -max-versions is too low for these keys.").to_owned()),
+        _ if count == keys.len() => off(t!("The history is off: ctrl-t turns it on.").to_owned()),
+        _ => off(t!("The history is off for {count} of the keys: ctrl-t turns it on.", count)),
     }
 }
 
@@ -96,14 +101,16 @@ mod tests {
             Prefix { prefix: prefix.to_owned(), limits, ..Prefix::default() }
         };
         for (prefixes, expected) in [
-            (vec![], "is off: `agent kv history -enable app/` turns"),
-            (vec![prefix("app/db/", 9)], "is off for 1 of the keys: `agent kv history -enable app/`"),
+            (vec![], "is off: ctrl-t turns"),
+            (vec![prefix("app/db/", 9)], "is off for 1 of the keys: ctrl-t"),
             (vec![prefix("", 9)], "is on: H"),
             (vec![prefix("app/", 2)], "-max-versions is too low"),
             (vec![prefix("app/", 2), prefix("", 3)], "is on: H"),
         ] {
-            let (_, text) = coverage(&prefixes, &["app/a", "app/db/b", "app/db/c"], &Selection::prefix("app/"));
+            let HistoryNote { text, unrecorded_folder, .. } =
+                coverage(&prefixes, &["app/a", "app/db/b", "app/db/c"], &Selection::prefix("app/"));
             assert!(text.contains(expected), "{text}");
+            assert_eq!(unrecorded_folder.as_deref(), text.contains("is off").then_some("app/"));
         }
     }
 }

@@ -13,6 +13,7 @@ use shared_api::address;
 use shared_api::changes::RecentChanges;
 use shared_client::Settings;
 use shared_cluster::datacenter::Datacenter;
+use shared_cluster::handovers;
 use shared_diagnosis::{CatalogNode, ExpiringToken, Keyring, Logins, Survey};
 use shared_i18n::t;
 use shared_time::WallTime;
@@ -70,6 +71,7 @@ async fn read_records(here: &Contact<'_>, settings: &Settings, discover: Discove
         callers::listed(here),
         hidden_rows(here)
     );
+    survey.locks = handovers::histories(survey.recent.iter().flat_map(|recent| &recent.changes)).into();
     let knows_writers = top.as_ref().is_some_and(|top| top.missing.is_empty());
     survey.top = top.unwrap_or_default();
     ((survey.census, survey.values), survey.bad_addresses) =

@@ -170,7 +170,6 @@ pub(super) static LISTS: [List; 18] = [
         name: "locks",
         key: &["key"],
         rows: locks,
-        has_verb: false,
         title: Some("Locks"),
         page: Some("locks"),
         headers: &[("KEY", "key"), ("SESSION", "name"), ("NODE", "node")],

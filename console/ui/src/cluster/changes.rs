@@ -1,8 +1,10 @@
 //! The known changes, and how complete they are.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 
 use shared_api::changes::{Change, ChangeKey, ChangeLog, WINDOW_US};
+use shared_cluster::handovers::{self, LockHistories};
 use shared_time::WallTime;
 
 use super::gaps::Coverage;
@@ -14,6 +16,7 @@ pub struct Changes {
     log: ChangeLog,
     /// The changes of `log`, newest first.
     pub(crate) rows: Vec<Change>,
+    pub(crate) locks: Arc<LockHistories>,
     pub(crate) table: TableState<ChangeKey>,
     /// The last report, without its changes.
     pub(crate) coverage: Option<Report>,
@@ -33,6 +36,7 @@ impl Changes {
     /// Returns the changes that the report has added or repeated.
     pub(crate) fn apply(&mut self, mut report: Report, now: WallTime) -> impl Iterator<Item = &Change> {
         let reported: HashSet<ChangeKey> = report.recent.changes.iter().map(Change::key).collect();
+        let count = report.recent.changes.len();
         let is_whole = report.origin == Origin::Servers { is_first: true };
         if is_whole {
             self.log = ChangeLog::default();
@@ -55,14 +59,15 @@ impl Changes {
             self.rows = self.log.after(0);
             self.rows.retain(|change| change.time >= start);
             self.rows.sort_by_key(|change| change.time);
+            self.locks = handovers::histories(&self.rows).into();
             self.rows.reverse();
             self.table.invalidate();
         }
         let recent = &mut report.recent;
         recent.since = recent.since.max(start);
         recent.dropped_until = recent.dropped_until.max(self.log.dropped_until()).filter(|until| *until > start);
+        recent.locks_since = recent.locks_since.map(|since| since.max(recent.dropped_until.unwrap_or(start)));
         self.coverage = Some(report);
-        let count = reported.len();
         self.rows.iter().filter(move |change| reported.contains(&change.key())).take(count)
     }
 
@@ -74,6 +79,11 @@ impl Changes {
     /// The time from which the changes are known.
     pub(crate) fn since(&self) -> Option<WallTime> {
         Some(self.coverage.as_ref()?.recent.since)
+    }
+
+    /// The time from which the changes of locks are known.
+    pub(crate) fn locks_since(&self) -> Option<WallTime> {
+        self.coverage.as_ref()?.recent.locks_since
     }
 
     pub(crate) fn is_compared(&self) -> bool {

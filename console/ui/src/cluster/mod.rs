@@ -15,6 +15,7 @@ pub mod gaps;
 pub mod inquiry;
 pub mod instances;
 pub mod keys;
+pub(crate) mod locks;
 pub mod member;
 pub mod members;
 pub mod metrics;

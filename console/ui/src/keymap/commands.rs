@@ -334,7 +334,11 @@ pub(super) fn takes(action: Action) -> Argument {
         Action::OpenDialog(OperationKind::Join) => Argument::Address,
         Action::OpenDialog(OperationKind::Task(Task::Import | Task::RestoreSnapshot)) => Argument::Text("FILE"),
         Action::OpenDialog(
-            OperationKind::Task(_) | OperationKind::WriteKey | OperationKind::CreateKey | OperationKind::DeleteKey,
+            OperationKind::Task(_)
+            | OperationKind::WriteKey
+            | OperationKind::CreateKey
+            | OperationKind::DeleteKey
+            | OperationKind::EnableHistory,
         ) => Argument::None,
         Action::OpenDialog(_) | Action::Demo(_) => Argument::Node,
         Action::FilterOpen => Argument::Filter,

@@ -4,7 +4,7 @@ use shared_cluster::operation::{OperationKind, Task};
 use shared_i18n::t;
 
 use super::commands::{Command, Run, name, takes};
-use super::table::c;
+use super::table::{c, ctrl};
 use super::{Binding, Group, Valid};
 use crate::messages::{Action, DemoAction};
 use crate::model::Model;
@@ -315,6 +315,14 @@ pub(super) const OPERATIONS: &[Binding] = &[
         footer: None,
         group: Group::Change,
         valid: Valid::Change(OperationKind::Task(Task::RestoreFolder), KeySet::Versions),
+    },
+    Binding {
+        keys: "C-t",
+        presses: &[ctrl('t', Action::OpenDialog(OperationKind::EnableHistory))],
+        help: "turn the history on where it is off",
+        footer: None,
+        group: Group::Change,
+        valid: Valid::Change(OperationKind::EnableHistory, KeySet::FolderHistory),
     },
     Binding {
         keys: "W",

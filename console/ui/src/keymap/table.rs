@@ -83,7 +83,7 @@ const fn k(code: KeyCode, action: Action) -> (KeyCode, KeyModifiers, Action) {
     (code, NONE, action)
 }
 
-const fn ctrl(c: char, action: Action) -> (KeyCode, KeyModifiers, Action) {
+pub(super) const fn ctrl(c: char, action: Action) -> (KeyCode, KeyModifiers, Action) {
     (KeyCode::Char(c), CONTROL, action)
 }
 

@@ -87,8 +87,7 @@ pub struct Proposal {
     is_grave: bool,
     pub notes: Vec<(Mark, String)>,
     pub restore: Option<HistoryRestore>,
-    /// For a deletion: whether the history of keys can undo it.
-    pub history_note: Option<(Mark, String)>,
+    pub history_note: Option<HistoryNote>,
     /// The review of each step, if the plan deletes the rows of a search.
     pub reviews: BTreeMap<Name, Review>,
     /// The HTTP addresses of the agents that own the plan's instances, by node.
@@ -102,6 +101,15 @@ pub struct Review {
     pub label: String,
     /// The reasons to keep the object, such as its dependents.
     pub cautions: Vec<(Mark, String)>,
+}
+
+/// Whether the history of keys can undo a deletion.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HistoryNote {
+    pub mark: Mark,
+    pub text: String,
+    /// The folder of the keys, if the history is off for any of them.
+    pub unrecorded_folder: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -205,8 +213,7 @@ pub struct Record {
     pub journal: Journal,
     /// The intent of a plan that has steps left.
     pub interrupted: Option<Intent>,
-    /// See [`Proposal::history_note`].
-    pub history_note: Option<(Mark, String)>,
+    pub history_note: Option<HistoryNote>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -128,6 +128,7 @@ impl Operation {
                 let what = instance.as_ref().unwrap_or(subject);
                 if *enable { t!("maintenance of {what}", what) } else { t!("end of maintenance of {what}", what) }
             }
+            ChangeRequest::EnableHistory { .. } => t!("history of {subject}", subject),
             ChangeRequest::WriteKey { .. } => t!("write of {subject}", subject),
             ChangeRequest::DeleteKey { .. } | ChangeRequest::DeleteFolder { .. } | ChangeRequest::EndSession { .. } => {
                 t!("deletion of {subject}", subject)

@@ -1,5 +1,7 @@
 //! Applies responses of Consul's HTTP API to the cluster.
 
+use std::sync::Arc;
+
 use shared_api::agent::AgentMember;
 use shared_api::coordinate::CoordinateEntry;
 use shared_api::operator::{OperatorHealth, RaftConfiguration, RaftServer, ServerHealth};
@@ -16,13 +18,13 @@ use super::server_stats::{self, go_millis};
 use super::{
     catalog, compare, health_changes, leadership, log_entries, members, monitor_log, past_events, raft_configuration,
 };
-use crate::cluster::Cluster;
 use crate::cluster::event_log::Entry;
 use crate::cluster::gaps::{Feed, Gaps};
 use crate::cluster::keys::Holder;
 use crate::cluster::member::serf_status;
 use crate::cluster::metrics::INTERVAL_S;
 use crate::cluster::raft::raft_metrics::{AutopilotLimits, LogSyncTimes};
+use crate::cluster::{Cluster, locks};
 use crate::messages::KindId;
 use crate::messages::changes::Report;
 use crate::messages::connection::{AgentId, AgentKind, Identity};
@@ -111,7 +113,11 @@ pub(crate) fn polled(cluster: &mut Cluster, agent: AgentId, at: WallTime, polled
             if response.kind == KindId::CatalogNodes {
                 cluster.members.table.invalidate();
             }
+            let has_locks = response.kind == KindId::Locks;
             cluster.resources.set(response);
+            if has_locks {
+                locks::list_free(cluster);
+            }
         }
         Polled::View(view) => compare::reported(cluster, agent, at, *view),
         Polled::AgentChecks { node, checks } => catalog::agent_checks(cluster, &node, &checks),
@@ -129,7 +135,11 @@ fn changes(cluster: &mut Cluster, at: WallTime, report: Report) {
     if let Some(start) = cluster.private.changes.find_gap(&report, at) {
         log_entries::gap(cluster, start, at, Missing::Changes);
     }
+    let known_locks = Arc::clone(&cluster.private.changes.locks);
     cluster.event_log.add_changes(cluster.private.changes.apply(report, at));
+    if known_locks != cluster.private.changes.locks {
+        locks::list_free(cluster);
+    }
 }
 
 fn raft_configuration(cluster: &mut Cluster, agent: AgentId, at: WallTime, configuration: RaftConfiguration) {

@@ -64,7 +64,10 @@ pub(super) fn of(cluster: &Cluster, event: &Event) -> Option<Entry> {
             LockEvent::Acquired { session, .. }
             | LockEvent::Released { session, .. }
             | LockEvent::Invalidated { session, .. },
-        ) => new(Kind::Lock, lock_level).about(own(Kind::Lock, &session.session_id), clock),
+        ) => {
+            let topic = Topic::Lock { is_acquired: matches!(body, Body::Lock(LockEvent::Acquired { .. })) };
+            new(Kind::Lock, lock_level).about(Subject::new(topic, "", &session.session_id), clock)
+        }
         Body::Agent(_) => new(Kind::Agent, level).into(),
         Body::Log(LogEvent::Line { level, logger, .. }) => {
             new(if logger == "agent" { Kind::Agent } else { Kind::Log }, log_entries::raw_level(*level)).line()

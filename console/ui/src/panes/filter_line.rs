@@ -28,7 +28,11 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer, kind: &'stati
         let room = usize::from(area.width).saturating_sub(2);
         pieces.extend(text_field::pieces(theme, Part::Text, &filter.text, filter.open.then_some(filter.cursor), room));
         if filter.text.is_empty() {
-            let time = if list.is_chronological() { t!("; 02:25 or 5m goes to that time") } else { "" };
+            let time = if list.is_chronological() {
+                t!("; 16:15-16:20 is a range, 02:25 or 5m goes to that time")
+            } else {
+                ""
+            };
             let fields = fields(model, list);
             let text = t!("text, !text, field=value, field~regex, or{time}; fields: {fields}", time, fields);
             pieces.push(piece(format!("  {text}"), theme.part(Part::Faint)));

@@ -26,7 +26,7 @@ use crate::table::table_state::Grouping;
 use crate::text::text_field::Edit;
 
 /// The most bytes that are copied to the clipboard, since terminals limit the length of OSC 52.
-const COPY_BYTES_MAX: usize = 8_192;
+const COPY_BYTES_MAX: usize = 64 << 10;
 
 pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
     model.dirty = true;

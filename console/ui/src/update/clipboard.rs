@@ -1,5 +1,5 @@
 //! Text for the clipboard: `y` copies the selected row, `Y` an equivalent shell command, or a report about an
-//! election.
+//! election or the shown events.
 
 use crate::messages::CopyFormat;
 use crate::model::Model;
@@ -7,6 +7,8 @@ use crate::model::kind::json;
 use crate::model::place::Overlay;
 use crate::subjects::elections::kind::ELECTIONS;
 use crate::subjects::elections::post_mortem;
+use crate::subjects::events::kind::EVENTS;
+use crate::subjects::events::markdown::markdown;
 
 /// The text to copy for the selected row; `None` if the row has none in this format.
 pub(super) fn text(model: &Model, format: CopyFormat) -> Option<String> {
@@ -23,6 +25,7 @@ pub(super) fn text(model: &Model, format: CopyFormat) -> Option<String> {
         CopyFormat::Command if kind == &ELECTIONS => {
             Some(post_mortem::markdown(model, model.cluster.raft.elections.selected()?))
         }
+        CopyFormat::Command if kind == &EVENTS => markdown(model),
         CopyFormat::Command => {
             let (subcommand, flags) = (kind.command)(model)?;
             model.cluster.shell().command(subcommand, &flags)

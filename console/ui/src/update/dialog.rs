@@ -171,6 +171,10 @@ fn form_key(model: &mut Model, key: DialogKey) -> Vec<Effect> {
             }
         }),
         DialogKey::Confirm => confirm(model),
+        DialogKey::Accept if let Some(action) = form.action.get().advised() => {
+            show(model, action);
+            Vec::new()
+        }
         DialogKey::Accept => reach::accept(model),
         DialogKey::Refuse => reach::refuse(model),
     }

@@ -12,9 +12,13 @@ use console_ui::messages::user_command::UserCommand;
 use console_ui::messages::{Effect, KindId, Msg, Screen};
 use console_ui::panes::navigation;
 use console_ui::update::update;
-use shared_api::changes::{Action, Change, HealthChange, HealthChanges, Kind, Object, RecentChanges};
+use serde_json::{Value, json};
+use shared_api::changes::{Action, Change, Difference, HealthChange, HealthChanges, Kind, Object, RecentChanges};
 use shared_api::kv_history::Author;
 use shared_events::Level;
+use shared_text::format;
+
+const HOUR_MS: i64 = 3_600_000;
 
 fn report(origin: Origin, changes: Vec<Change>) -> Polled {
     Polled::Changes(Report { origin, recent: RecentChanges { since: t(0), changes, ..RecentChanges::default() } })
@@ -203,6 +207,75 @@ fn a_busy_key_moves_no_row_of_a_frozen_timeline() {
     assert_eq!(log.selected().map(|entry| &*entry.text), Some("token deleted: intern"));
     assert_eq!((log.newer(), rows_with(&scenario, "app/busy")), (1, 1));
     assert_eq!(words(&mut scenario).matches("app/busy").count(), 2);
+}
+
+fn copied(scenario: &mut Scenario) -> String {
+    scenario.screen(80, 24);
+    let effects = scenario.press("Y");
+    let [Effect::Copy(text)] = &effects[..] else { panic!("{effects:?}") };
+    text.clone()
+}
+
+#[test]
+fn a_range_has_the_rows_of_its_minutes_or_seconds_and_is_copied_as_markdown() {
+    let times: Vec<i64> = (-600_000..0).step_by(20_000).collect();
+    for (start, end, length) in [(3, 3, 5), (3, 10, 5), (0, 29, 5), (3, 3, 8), (4, 11, 8), (20, 7, 5), (20, 7, 8)] {
+        let mut scenario = fixture::three();
+        scenario.press("5 H");
+        let key = |ms: i64| {
+            Change::new(Object::key(&format!("k|{}", -ms)), Action::Written, (ms + HOUR_MS).cast_unsigned(), t(ms))
+        };
+        let recent = RecentChanges { changes: times.iter().copied().map(key).collect(), ..RecentChanges::default() };
+        receive(&mut scenario, 61_000, Polled::Changes(Report { origin: Origin::Servers { is_first: true }, recent }));
+        let shown = |ms: i64| format::clock(t(ms), 0)[..length].to_owned();
+        let [start, end] = [start, end].map(|at: usize| shown(times[at]));
+        scenario.press("/");
+        scenario.type_text(&format!("{start}-{end}"));
+        scenario.press("enter");
+        let markdown = copied(&mut scenario);
+        for ms in &times {
+            let time = shown(*ms);
+            let is_within = if start <= end { start <= time && time <= end } else { start <= time || time <= end };
+            let row = format!("| key | key written: k\\|{} |\n", -ms);
+            assert_eq!(markdown.contains(&row), is_within, "{time} in {start}-{end}\n{markdown}");
+        }
+    }
+}
+
+#[test]
+fn a_faulty_range_is_refused() {
+    let mut scenario = with_changes();
+    scenario.press("/");
+    scenario.type_text("16:15-16:99");
+    check(&mut scenario, &["16:15-16:99 needs two times"], &[]);
+}
+
+#[test]
+fn an_update_shows_its_difference_without_secrets() {
+    let service = || Object::on_node(Kind::Service, "srv-2", "web", "web");
+    let policy = || Object::of_acl(Kind::Policy, "p1".into(), "ops");
+    let rules = |access: &str| json!({"Rules": format!("key_prefix \"secret/\" {{\n  policy = \"{access}\"\n}}")});
+    let meta = |key: &str, value: &str| json!({"Meta": {key: value}});
+    let updated = |object, before: Value, after: Value| {
+        let difference = Difference::between(before.to_string().as_bytes(), after.to_string().as_bytes());
+        Change { difference: difference.map(Arc::new), ..Change::new(object, Action::Updated, 1, t(1_000)) }
+    };
+    for (change, row, details) in [
+        (updated(service(), meta("version", "1"), meta("version", "2")), "web: Meta.version 1 to 2", "+ 2"),
+        (updated(service(), json!({"Tags": ["a"]}), json!({"Tags": ["a", "b"]})), "web: Tags +b", "+ b"),
+        (updated(service(), meta("password", "hunter1"), meta("password", "hunter2")), "web: Meta.password", "hidden"),
+        (updated(service(), meta("db", ""), meta("db", "pg://a:hunter2@db")), "web: Meta.db", "hidden"),
+        (updated(policy(), rules("read"), rules("write")), r#"ops: Rules policy = "read" to"#, "secret/"),
+        (updated(policy(), Value::Null, Value::Null), "policy updated: ops", "earlier version was not kept"),
+    ] {
+        let mut scenario = fixture::three();
+        scenario.press("5 H");
+        receive(&mut scenario, 61_000, report(Origin::Servers { is_first: true }, vec![change]));
+        let markdown = copied(&mut scenario);
+        assert!(markdown.contains(row) && !markdown.contains("hunter"), "{markdown}");
+        scenario.press("enter");
+        check(&mut scenario, &[details], &["hunter"]);
+    }
 }
 
 #[test]

@@ -22,6 +22,7 @@ mod kinds;
 mod legibility;
 mod links;
 mod lists;
+mod locks;
 mod long_names;
 mod lost_agent;
 mod migration;

@@ -211,6 +211,15 @@ fn checks_are_not_well_while_the_catalog_may_have_old_results() {
 }
 
 #[test]
+fn a_check_that_its_agent_reports_as_flapping_is_listed_under_its_service() {
+    let mut cluster = healthy();
+    cluster.report("web-1", Kind::CheckFlapping, "up");
+    cluster.checks.push(CheckReport { service: "shop", health: Health::Passing, ..failing("up", None, None) });
+    let rows = concerns(&cluster.facts(), Vec::new());
+    assert_eq!(rows.iter().map(|row| (&*row.what, &*row.subject)).collect::<Vec<_>>(), [("check", "shop")]);
+}
+
+#[test]
 fn an_empty_dns_answer_has_a_similar_name_or_a_cause() {
     let mut cluster = healthy();
     cluster.serve("payments", &["web-1"], true);

@@ -630,7 +630,7 @@ fn a_check_is_a_warning_if_it_flaps_or_stays_critical() {
     check(
         "check-flapping",
         with(failing("disk", None, Some(4))),
-        &[(Warning, "disk: refused, on web-1, flapped 4x in 10m")],
+        &[(Warning, "disk: flapped 4x in 10m; refused, on web-1")],
     );
     check("check-failing", with(failing("disk", None, Some(4))), &[]);
     check("check-failing", with(failing("disk", Some(-2 * MINUTE_US), None)), &[(Warning, "disk: refused")]);

@@ -88,6 +88,43 @@ impl Comparison {
     }
 }
 
+/// The times of day from one to another, each with the whole minute or second that it names: `16:15-16:20`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct TimeRange {
+    start: Comparison,
+    end: Comparison,
+}
+
+impl TimeRange {
+    pub(super) const EXPECTED: &str = "two times, such as 16:15-16:20 or 16:15:30-16:16:10";
+
+    /// Whether a word is meant as a range: it begins with a time and a dash.
+    pub(super) fn is_meant(word: &str) -> bool {
+        word.split_once('-').is_some_and(|(start, _)| time_of_day(start).is_some())
+    }
+
+    pub(super) fn parse(word: &str) -> Option<Self> {
+        let (start, end) = word.split_once('-')?;
+        let unit_us = match end.matches([':', '.']).count() {
+            1 => 60 * SECOND_US,
+            2 => SECOND_US,
+            _ => SECOND_US / 1_000,
+        };
+        let at = |relation, bound| Comparison { relation, unit: Unit::TimeOfDay, bound };
+        Some(Self {
+            start: at(Relation::AtLeast, time_of_day(start)?),
+            end: at(Relation::Less, time_of_day(end)? + unit_us),
+        })
+    }
+
+    /// A range whose end is before its start spans midnight.
+    pub(super) fn holds(&self, value: &Value<'_>, now: Now) -> bool {
+        let has_begun = self.start.holds(value, now);
+        let has_not_ended = self.end.holds(value, now);
+        if self.start.bound < self.end.bound { has_begun && has_not_ended } else { has_begun || has_not_ended }
+    }
+}
+
 fn digits(text: &str) -> Option<i128> {
     text.parse::<u64>().ok().filter(|_| !text.starts_with('+')).map(i128::from)
 }

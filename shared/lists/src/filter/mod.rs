@@ -1,5 +1,5 @@
 //! The filter language of all lists: `text`, `field=value`, `field==group`, `field~regex`, `field>bound`, their
-//! negations with `!`, a blank for *and*, `or`, and quotes around any text.
+//! negations with `!`, a blank for *and*, `or`, quotes around any text, and a range of times: `16:15-16:20`.
 //!
 //! A filter is parsed for the fields of one list, because `x=y` is plain text unless `x` is one of them.
 
@@ -10,7 +10,7 @@ mod text_test;
 
 use std::ops::Range;
 
-use self::bound::Comparison;
+use self::bound::{Comparison, TimeRange};
 pub use self::selector::{Selector, group_label, group_term};
 use self::syntax::{Condition, Operator, Token, Word};
 pub use self::syntax::{quote, with_term};
@@ -82,6 +82,7 @@ enum Test {
     /// Tests the value of one key of [`Value::Pairs`].
     Key(String, TextTest),
     Compare(Comparison),
+    During(TimeRange),
     /// Tests whether the row is in the group with this label.
     Group(Selector, String),
 }
@@ -164,7 +165,7 @@ impl Filter {
         let parts = terms.flat_map(|term| match &term.test {
             Test::Word(word) if kind != Kind::Text && !word.equals(text) => Vec::new(),
             Test::Word(test) | Test::Field(test) => test.find(text, HIGHLIGHTS_MAX),
-            Test::Key(..) | Test::Compare(_) | Test::Group(..) => Vec::new(),
+            Test::Key(..) | Test::Compare(_) | Test::During(_) | Test::Group(..) => Vec::new(),
         });
         parts.take(HIGHLIGHTS_MAX).collect()
     }
@@ -203,6 +204,12 @@ impl Filter {
         }
         if word.text.is_empty() {
             return Err(Error::NoValue { word: word.typed.to_owned() });
+        }
+        let is_range = TimeRange::is_meant(&word.text) && word.typed.ends_with(&word.text);
+        if is_range && let Some(time) = fields.iter().position(|field| field.kind == Kind::Time) {
+            let invalid = || Error::Bound { word: word.typed.to_owned(), expected: TimeRange::EXPECTED };
+            let test = Test::During(TimeRange::parse(&word.text).ok_or_else(invalid)?);
+            return Ok(Term { fields: vec![time], test, is_negated: word.is_negated });
         }
         let test = Test::Word(TextTest::contains(&word.text));
         let searched = (0..fields.len()).filter(|at| fields[*at].is_searched).collect();
@@ -285,6 +292,7 @@ impl Test {
                 values.any(|(_, value)| test.passes(value))
             }),
             Self::Compare(comparison) => tested.any(|value| comparison.holds(&value, now)),
+            Self::During(range) => tested.any(|value| range.holds(&value, now)),
             Self::Group(by, label) => by.groups(values).iter().any(|value| group_label(value, now) == **label),
         }
     }

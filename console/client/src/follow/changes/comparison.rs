@@ -2,18 +2,23 @@
 //!
 //! Blocking queries are not used, because each would hold a connection and repeat its whole list after every write.
 
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
 use console_platform::clock;
+use console_ui::messages::KindId;
 use console_ui::messages::changes::{Origin, Report, Subject};
+use serde_json::Value;
 use shared_api::changes::{Action, Change, Kind, RecentChanges, WINDOW_US};
 use shared_api::query::FILTERED_BY_ACLS;
+use shared_api::session::Session;
 use shared_client::{Answer, Error};
 use shared_time::WallTime;
 use tokio::time::Instant;
 
 use super::inventory::{self, Decode, Inventory};
+use super::locks::Locks;
 use crate::follow::agent_session::AgentSession;
 
 const LIST_TIMEOUT: Duration = Duration::from_secs(20);
@@ -24,6 +29,8 @@ const REFUSAL_PAUSE: Duration = Duration::from_secs(300);
 /// The most keys whose indexes are read. Consul returns the indexes of keys only together with their values, which is
 /// too expensive for a larger store.
 const KEYS_MAX: usize = 20_000;
+/// The most policies whose rules are read in one round. Consul lists policies without them.
+const POLICY_READS_MAX: usize = 100;
 
 type Query = &'static [(&'static str, &'static str)];
 
@@ -52,6 +59,9 @@ pub(super) struct Comparison {
     /// Each index of the key store with the time at which it was first seen, oldest first. These times date the updates
     /// of keys that are read later.
     key_times: VecDeque<(u64, WallTime)>,
+    /// The last read of the locks, and the time of the first.
+    locks: Option<Locks>,
+    locks_since: Option<WallTime>,
 }
 
 impl Comparison {
@@ -72,6 +82,8 @@ impl Comparison {
             },
             key_versions: keys(Subject::KeyUpdates, &[("recurse", "")], inventory::key_versions),
             key_times: VecDeque::new(),
+            locks: None,
+            locks_since: None,
         }
     }
 
@@ -79,9 +91,11 @@ impl Comparison {
     pub(super) async fn next(&mut self, session: &AgentSession, is_shown: bool) -> Report {
         let mut changes = Vec::new();
         for list in &mut self.lists {
-            if let Some(current) = list.read(session).await {
-                changes.extend(list.replace(current));
+            let mut current = list.read(session).await;
+            if list.subject == Subject::Policies && !list.has_failed {
+                list.read_rules(session, current.as_mut()).await;
             }
+            changes.extend(current.map(|current| list.replace(current)).unwrap_or_default());
         }
         changes.extend(self.created_and_deleted_keys(session).await);
         if is_shown {
@@ -90,7 +104,13 @@ impl Comparison {
         let lists = || self.lists.iter().chain([&self.key_names, &self.key_versions]);
         let unobserved = lists().filter(|list| list.has_failed).map(|list| list.subject).collect();
         let filtered = lists().any(|list| list.is_filtered);
-        let recent = RecentChanges { since: self.since, filtered, changes, ..RecentChanges::default() };
+        let recent = RecentChanges {
+            since: self.since,
+            locks_since: self.locks_since,
+            filtered,
+            changes,
+            ..RecentChanges::default()
+        };
         Report { origin: Origin::Comparison { unobserved }, recent }
     }
 
@@ -114,14 +134,34 @@ impl Comparison {
         let Some(known) = &mut self.key_names.known else { return Vec::new() };
         let is_too_large = known.len() > KEYS_MAX;
         self.key_versions.has_failed |= is_too_large;
+        // The first handover is found only against a read from before it.
+        if self.locks.is_none() && session.interest().borrow().lists.contains(&KindId::Locks) {
+            self.key_versions.index = 0;
+        }
         if is_too_large || self.key_versions.index >= self.key_names.index {
             return Vec::new();
         }
-        let versions = self.key_versions.read(session).await.unwrap_or_default();
+        let Some(mut versions) = self.key_versions.read(session).await else { return Vec::new() };
+        let holdings = versions.take_holdings();
+        let has_holder = holdings.values().any(|holding| !holding.session.is_empty());
+        let locks = Locks::new(clock::now(), holdings, if has_holder { sessions(session).await } else { Vec::new() });
         let time = |index| self.key_times.iter().find(|(seen, _)| *seen >= index).map_or_else(clock::now, |it| it.1);
-        let raised = known.raise_versions(versions).into_iter();
-        raised.map(|(key, index)| Change::new(key, Action::Written, index, time(index))).collect()
+        let earlier = self.locks.as_ref();
+        let mut changes = earlier.map(|it| it.changes(&locks, self.key_versions.index, time)).unwrap_or_default();
+        self.locks = Some(locks);
+        self.locks_since.get_or_insert_with(clock::now);
+        let locked: HashSet<_> = changes.iter().map(|change| Arc::clone(&change.object)).collect();
+        let raised = known.raise_versions(versions).into_iter().filter(|(key, _)| !locked.contains(key));
+        changes.extend(raised.map(|(key, index)| Change::new(key, Action::Written, index, time(index))));
+        changes
     }
+}
+
+/// The sessions, which only give names to the holders of locks. After a failure, those are unknown.
+async fn sessions(session: &AgentSession) -> Vec<Session> {
+    let _permit = session.shared_connection().await;
+    let request = session.get("/v1/session/list").query("stale", "").within(LIST_TIMEOUT);
+    request.json::<Option<Vec<Session>>>().await.ok().flatten().unwrap_or_default()
 }
 
 impl List {
@@ -148,7 +188,11 @@ impl List {
         let change = |object, action, time| Change::new(object, action, self.index, time);
         let changes = match &self.known {
             Some(known) => {
-                known.differences(&current).into_iter().map(|(it, action)| change(it, action, now)).collect()
+                let described = |(object, action)| {
+                    let difference = known.difference(&current, &object).map(Arc::new);
+                    Change { difference, ..change(object, action, now) }
+                };
+                known.differences(&current).into_iter().map(described).collect()
             }
             None => {
                 let created = current.created_after(WallTime::from_micros(now.micros() - WINDOW_US));
@@ -157,6 +201,21 @@ impl List {
         };
         self.known = Some(current);
         changes
+    }
+
+    /// Reads the policies whose rules are unknown, for the `current` list, or else for the known one. After a failure,
+    /// the rest waits for the next round.
+    async fn read_rules(&mut self, session: &AgentSession, mut current: Option<&mut Inventory>) {
+        if let Some((current, known)) = current.as_deref_mut().zip(self.known.as_ref()) {
+            current.inherit_definitions(known);
+        }
+        let Some(policies) = current.or(self.known.as_mut()) else { return };
+        for policy in policies.undefined().iter().take(POLICY_READS_MAX) {
+            let _permit = session.shared_connection().await;
+            let request = session.get(&format!("/v1/acl/policy/{}", policy.id)).query("stale", "").within(LIST_TIMEOUT);
+            let Ok(definition) = request.json::<Value>().await else { return };
+            policies.define(policy, &definition);
+        }
     }
 
     /// Returns the list if it is due and has a higher index.

@@ -1,14 +1,19 @@
-//! Reduces Consul's lists to names and versions, and compares them. Values and secrets are skipped while decoding.
+//! Reduces Consul's lists to names, versions and definitions, and compares them. The values of keys and the secrets of
+//! tokens are skipped while decoding.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io::{BufReader, Read};
 
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use shared_api::changes::{Action, Kind, Object};
+use serde_json::Value;
+use shared_api::changes::{Action, Difference, Kind, Object};
 use shared_lists::health::SERF_HEALTH;
 use shared_time::WallTime;
+
+use super::locks::Holding;
 
 /// The most bytes that are read of one list. A longer list fails to decode.
 const BODY_BYTES_MAX: u64 = 64 << 20;
@@ -20,7 +25,7 @@ pub(super) type Decode = fn(&mut dyn Read) -> serde_json::Result<Inventory>;
 #[derive(Debug, Default)]
 pub(super) struct Inventory(HashMap<Object, State>);
 
-#[derive(Debug, PartialEq)]
+#[derive(Debug, Default)]
 struct State {
     name: String,
     /// A number that changes with each update of the object. For a key, it is the index up to which its writes have
@@ -28,16 +33,24 @@ struct State {
     version: u64,
     /// The time of the object's creation. Consul tells it only of tokens.
     created: Option<WallTime>,
+    /// The JSON of an instance, policy or role. That of a policy takes a request of its own.
+    definition: Option<Box<str>>,
+    /// The lock of a key that has had one.
+    holding: Option<Box<Holding>>,
 }
 
 impl FromIterator<(Object, u64)> for Inventory {
     fn from_iter<I: IntoIterator<Item = (Object, u64)>>(objects: I) -> Self {
-        let split = |(mut object, version): (Object, u64)| {
-            let name = std::mem::take(&mut object.name);
-            (object, State { name, version, created: None })
-        };
-        Self(objects.into_iter().map(split).collect())
+        Self(
+            objects.into_iter().map(|(object, version)| entry(object, State { version, ..State::default() })).collect(),
+        )
     }
+}
+
+/// Moves the name of an object into its state.
+fn entry(mut object: Object, state: State) -> (Object, State) {
+    let name = std::mem::take(&mut object.name);
+    (object, State { name, ..state })
 }
 
 impl Inventory {
@@ -65,7 +78,9 @@ impl Inventory {
             match self.0.get(object) {
                 None if object.kind == Kind::Key => add(object, state, Action::Written),
                 None => add(object, state, Action::Created),
-                Some(before) if before != state => add(object, state, Action::Updated),
+                Some(before) if before.version != state.version || before.name != state.name => {
+                    add(object, state, Action::Updated)
+                }
                 Some(_) => {}
             }
         }
@@ -74,6 +89,40 @@ impl Inventory {
         }
         found.sort_by(|(a, _), (b, _)| (&a.node, a.kind, &a.id).cmp(&(&b.node, b.kind, &b.id)));
         found
+    }
+
+    /// The difference of an object to its version in `later`, if both definitions are known.
+    pub(super) fn difference(&self, later: &Self, object: &Object) -> Option<Difference> {
+        let unnamed = Object { name: String::new(), ..object.clone() };
+        let [before, after] = [self, later].map(|inventory| inventory.0.get(&unnamed)?.definition.as_deref());
+        Difference::between(before?.as_bytes(), after?.as_bytes())
+    }
+
+    /// Takes the definitions of the objects that have not changed since `earlier`.
+    pub(super) fn inherit_definitions(&mut self, earlier: &Self) {
+        for (object, state) in self.0.iter_mut().filter(|(_, state)| state.definition.is_none()) {
+            let unchanged = earlier.0.get(object).filter(|known| known.version == state.version);
+            state.definition = unchanged.and_then(|known| known.definition.clone());
+        }
+    }
+
+    /// The objects without a definition, the last changed one first.
+    pub(super) fn undefined(&self) -> Vec<Object> {
+        let mut found: Vec<_> = self.0.iter().filter(|(_, state)| state.definition.is_none()).collect();
+        found.sort_by_key(|(_, state)| Reverse(state.version));
+        found.into_iter().map(|(object, _)| object.clone()).collect()
+    }
+
+    /// Stores the definition of an object, unless it is of another version than the listed one.
+    pub(super) fn define(&mut self, object: &Object, definition: &Value) {
+        if let Some(state) = self.0.get_mut(object).filter(|state| definition["ModifyIndex"] == state.version) {
+            state.definition = Some(definition.to_string().into());
+        }
+    }
+
+    /// Takes the locks out of a list of keys.
+    pub(super) fn take_holdings(&mut self) -> BTreeMap<String, Holding> {
+        self.0.iter_mut().filter_map(|(key, state)| Some((key.id.clone(), *state.holding.take()?))).collect()
     }
 
     /// Completes a list of key names, which has no versions: a known key keeps its version from `earlier`, and a new
@@ -105,7 +154,7 @@ struct Node {
     node: String,
     address: String,
     meta: Option<BTreeMap<String, String>>,
-    services: Option<Vec<Row>>,
+    services: Option<Vec<Defined>>,
     checks: Option<Vec<Row>>,
 }
 
@@ -121,6 +170,21 @@ struct Row {
     description: String,
     modify_index: u64,
     create_time: Option<String>,
+    session: Option<String>,
+    lock_index: u64,
+}
+
+/// A row with all of its JSON.
+#[derive(Deserialize)]
+#[serde(try_from = "Value")]
+struct Defined(Row, Box<str>);
+
+impl TryFrom<Value> for Defined {
+    type Error = serde_json::Error;
+
+    fn try_from(value: Value) -> serde_json::Result<Self> {
+        Ok(Self(Row::deserialize(&value)?, value.to_string().into()))
+    }
 }
 
 fn rows<T: DeserializeOwned>(body: &mut dyn Read) -> serde_json::Result<std::vec::IntoIter<T>> {
@@ -130,28 +194,40 @@ fn rows<T: DeserializeOwned>(body: &mut dyn Read) -> serde_json::Result<std::vec
 
 pub(super) fn nodes(body: &mut dyn Read) -> serde_json::Result<Inventory> {
     let mut objects = Vec::new();
+    let mut instances = Vec::new();
     for Node { node, address, meta, services, checks } in rows(body)? {
         // Consul: this list has no index for a node, so a hash of its address and metadata serves as its version.
         objects.push((Object::node(&node), BuildHasherDefault::<DefaultHasher>::new().hash_one((address, meta))));
         let object = |kind, row: &Row| Object::on_node(kind, &node, &row.id, &row.service);
-        objects.extend(services.iter().flatten().map(|row| (object(Kind::Service, row), row.modify_index)));
+        instances.extend(services.into_iter().flatten().map(|Defined(row, json)| {
+            entry(
+                object(Kind::Service, &row),
+                State { version: row.modify_index, definition: Some(json), ..State::default() },
+            )
+        }));
         // Checks get a constant version, because their index grows with each new result, and a result is no change of
         // the catalog.
         let checks = checks.iter().flatten().filter(|row| row.id != SERF_HEALTH);
         objects.extend(checks.map(|row| (object(Kind::Check, row), 0)));
     }
-    Ok(objects.into_iter().collect())
+    let mut inventory: Inventory = objects.into_iter().collect();
+    inventory.0.extend(instances);
+    Ok(inventory)
 }
 
 pub(super) fn acl(kind: Kind, body: &mut dyn Read) -> serde_json::Result<Inventory> {
-    let entry = |row: Row| {
+    let of_row = |row: Row, definition| {
         let name = if kind == Kind::Token { row.description } else { row.name };
-        let mut object = Object::of_acl(kind, row.id, &name);
         let created = row.create_time.and_then(|text| serde_json::from_value(text.into()).ok());
-        let state = State { name: std::mem::take(&mut object.name), version: row.modify_index, created };
-        (object, state)
+        entry(
+            Object::of_acl(kind, row.id, &name),
+            State { version: row.modify_index, created, definition, ..State::default() },
+        )
     };
-    Ok(Inventory(rows(body)?.map(entry).collect()))
+    Ok(Inventory(match kind {
+        Kind::Role => rows(body)?.map(|Defined(row, json)| of_row(row, Some(json))).collect(),
+        _ => rows(body)?.map(|row| of_row(row, None)).collect(),
+    }))
 }
 
 pub(super) fn key_names(body: &mut dyn Read) -> serde_json::Result<Inventory> {
@@ -159,12 +235,17 @@ pub(super) fn key_names(body: &mut dyn Read) -> serde_json::Result<Inventory> {
 }
 
 pub(super) fn key_versions(body: &mut dyn Read) -> serde_json::Result<Inventory> {
-    Ok(rows(body)?.map(|row: Row| (Object::key(&row.id), row.modify_index)).collect())
+    let of_key = |Row { id, modify_index, session, lock_index, .. }| {
+        let holding = Holding { session: session.unwrap_or_default(), lock_index, index: modify_index };
+        let holding = (lock_index > 0 || !holding.session.is_empty()).then(|| Box::new(holding));
+        (Object::key(&id), State { version: modify_index, holding, ..State::default() })
+    };
+    Ok(Inventory(rows(body)?.map(of_key).collect()))
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::{Value, json};
+    use serde_json::json;
 
     use super::*;
 

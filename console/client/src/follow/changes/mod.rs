@@ -1,10 +1,11 @@
 //! Follows the changes of the last hour, on the connections that all polls share.
 //!
-//! Quorate's servers keep them, so they are read only while Events is open. For other servers, `comparison`
+//! Quorate's servers keep them, so they are read only while a screen shows them. For other servers, `comparison`
 //! derives them for as long as the console is connected.
 
 mod comparison;
 mod inventory;
+mod locks;
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -33,10 +34,12 @@ const HIDDEN_PERIOD: Duration = Duration::from_secs(30);
 
 pub(crate) fn follow(session: &AgentSession) -> BoxFuture<'_, ConnectionError> {
     async move {
-        if session.catalog_wanted().await == CatalogPurpose::Recording {
-            return std::future::pending().await;
+        let purpose = session.interest().borrow().purpose;
+        match purpose {
+            CatalogPurpose::Recording => return std::future::pending().await,
+            CatalogPurpose::None | CatalogPurpose::ServicesOnce => until_shown(session).await,
+            CatalogPurpose::Display => drop(timeout(START_DELAY, until_shown(session)).await),
         }
-        let _ = timeout(START_DELAY, until_shown(session)).await;
         if let Err(reason) = read_from_servers(session).await {
             return reason;
         }

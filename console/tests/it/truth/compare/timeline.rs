@@ -81,9 +81,8 @@ impl Judge<'_> {
         if is_write { self.has_writes() } else { self.timeline.source != Source::Changes }
     }
 
-    /// The report names no keys.
     fn has_writes(&self) -> bool {
-        self.timeline.source != Source::Report && !self.lacks_past()
+        !self.lacks_past()
     }
 
     /// Whether the agents keep no past, and the timeline says so.

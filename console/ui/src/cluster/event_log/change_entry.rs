@@ -2,24 +2,36 @@
 
 use std::sync::Arc;
 
-use shared_api::changes::{Action, Change, Kind, Object};
+use shared_api::changes::{Action, Change, Kind, LockAction, LockChange, Object};
 use shared_api::kv_history::Author;
+use shared_cluster::deletion::short_id;
+use shared_cluster::handovers::loss_reason;
 use shared_cluster::mark::Mark;
 use shared_events::Level;
 use shared_i18n::t;
 use shared_lists::health::is_maintenance;
 use shared_lists::shown;
 
+use super::difference;
 use super::entry::{Clock, Entry, NewEntry, Subject, Topic};
 use super::kind::{self as events, object_word};
 
 /// The entry of a change. It is from the object's node, or from the author if the object has no node.
 pub(super) fn of(change: &Change) -> Entry {
+    let entry = change.lock.as_ref().map_or_else(|| of_object(change), |lock| of_lock(change, lock));
+    Entry { times: change.count, change: Some(Arc::new(change.clone())), ..entry.detail() }
+}
+
+fn of_object(change: &Change) -> Entry {
     let object = &*change.object;
+    let text = match difference::summary(change) {
+        Some(summary) => format!("{}: {summary}", text(change)),
+        None => text(change),
+    };
     let (node, text) = match authors(change) {
-        author if object.node.is_empty() => (author.unwrap_or_default(), text(change)),
-        Some(author) => (object.node.clone(), t!("{text}, by {author}", text = text(change), author)),
-        None => (object.node.clone(), text(change)),
+        author if object.node.is_empty() => (author.unwrap_or_default(), text),
+        Some(author) => (object.node.clone(), t!("{text}, by {author}", text, author)),
+        None => (object.node.clone(), text),
     };
     let loss = if is_of_maintenance(object) { Action::Created } else { Action::Deleted };
     let mark = if change.action == loss { Mark::Warning } else { Mark::Good };
@@ -32,13 +44,50 @@ pub(super) fn of(change: &Change) -> Entry {
     // A token has the index of the list in which the console has found it, which differs at each connection.
     let is_dated_by_list = object.kind == Kind::Token && change.action == Action::Created;
     let clock = Clock::Servers(if is_dated_by_list { 0 } else { change.index });
-    let entry = new.about(Subject::new(topic, &object.node, &object.id), clock).detail();
-    Entry { times: change.count, change: Some(Arc::new(change.clone())), ..entry }
+    new.about(Subject::new(topic, &object.node, &object.id), clock)
+}
+
+/// The entry of a key that was locked or unlocked. It is from the node of the session.
+fn of_lock(change: &Change, lock: &LockChange) -> Entry {
+    let mark = lock_mark(lock.action);
+    let level = if mark == Mark::Warning { Level::Warn } else { Level::Info };
+    let key = shown::name(&change.object.id);
+    let text = lock_text(&t!("{key} by {name}", key, name = holder_name(lock)), lock.action);
+    let text = if change.action == Action::Deleted { t!("{text}; key deleted", text) } else { text };
+    let new = NewEntry { at: change.time, node: lock.node.clone(), kind: events::Kind::Lock, level, mark, text };
+    let topic = Topic::Lock { is_acquired: lock.action == LockAction::Acquired };
+    let identity = if lock.session_id.is_empty() { &change.object.id } else { &lock.session_id };
+    new.about(Subject::new(topic, "", identity), Clock::Servers(change.index))
+}
+
+pub(crate) fn lock_mark(action: LockAction) -> Mark {
+    match action {
+        LockAction::Acquired => Mark::Good,
+        _ if loss_reason(action).is_some() => Mark::Warning,
+        _ => Mark::Quiet,
+    }
+}
+
+/// Says what has happened to a lock. `what` names its key or its session.
+pub(crate) fn lock_text(what: &str, action: LockAction) -> String {
+    match (action, loss_reason(action)) {
+        (_, Some(reason)) => t!("lock lost: {what}: {reason}", what, reason),
+        (LockAction::Acquired, None) => t!("lock acquired: {what}", what),
+        (LockAction::Released, None) => t!("lock released: {what}", what),
+        (_, None) => t!("lock released or lost: {what}", what),
+    }
+}
+
+/// The name of the session, or else the start of its ID, or else `?`.
+pub(crate) fn holder_name(lock: &LockChange) -> &str {
+    [&*lock.session, short_id(&lock.session_id)].into_iter().find(|name| !name.is_empty()).unwrap_or("?")
 }
 
 /// The order of changes. Within one command, a node comes before its services, and these before their checks.
+/// A lock is given up before it is acquired.
 pub(super) fn order(change: &Change) -> impl Ord {
-    (change.time, change.index, change.object.kind, &change.object.id, &change.object.node)
+    let is_acquisition = change.lock.as_ref().is_some_and(|lock| lock.action == LockAction::Acquired);
+    (change.time, change.index, change.object.kind, &change.object.id, &change.object.node, is_acquisition)
 }
 
 fn text(change: &Change) -> String {

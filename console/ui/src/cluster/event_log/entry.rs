@@ -39,6 +39,8 @@ pub enum Topic {
     Health(Health),
     /// An instance was registered, changed or deregistered, which its agent reports as well as the servers.
     Instance { is_removed: bool },
+    /// A session has got or given up a lock, which the leader's stream reports as well as the servers' list.
+    Lock { is_acquired: bool },
     /// Any other change in the servers' list, with its action.
     Change(changes::Kind, &'static str),
     /// The result of an election. A node may date it by its start or by its end.
@@ -53,7 +55,7 @@ impl Topic {
     pub(super) fn tolerance_us(self) -> u64 {
         match self {
             Self::Line(_) | Self::Own(_) | Self::Change(..) | Self::Gap => 0,
-            Self::Member(..) | Self::Cluster(_) => 10 * SECOND_US,
+            Self::Member(..) | Self::Cluster(_) | Self::Lock { .. } => 10 * SECOND_US,
             Self::Health(_) | Self::Instance { .. } | Self::Election => 60 * SECOND_US,
         }
     }
@@ -119,7 +121,7 @@ pub struct Entry {
     pub(super) is_live: bool,
     /// The number of writes of a busy key; in a row of the view, also the number of equal log lines.
     pub times: u64,
-    /// The change that an entry of [`Kind::Change`] stands for.
+    /// The change that an entry stands for, if it is from the list of changes.
     pub change: Option<Arc<Change>>,
 }
 

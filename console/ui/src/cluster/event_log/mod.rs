@@ -1,6 +1,7 @@
 //! The event log: a store of events, and the view that a screen has of it.
 
 pub(crate) mod change_entry;
+pub mod difference;
 mod entry;
 mod fields;
 mod kind;

@@ -123,7 +123,7 @@ impl EventStore {
     }
 
     fn add_new(&mut self, report: Entry, updates: &mut Vec<Update>) {
-        if let Some(change) = report.change.as_deref().filter(|change| change.action == Action::Written) {
+        if let Some(change) = report.change.as_deref().filter(|it| it.action == Action::Written && it.lock.is_none()) {
             let is_outdated = |later: &Arc<Entry>| later.change.as_ref().is_some_and(|later| later.covers(change));
             if self.about(&report.subject, report.at).take(1).any(is_outdated) {
                 return;

@@ -51,6 +51,12 @@ impl KeyHistory {
         Some(&self.rows.get(self.table.selected()?)?.version)
     }
 
+    /// The folder of the selected keys, if the history is known to be off for them.
+    pub(crate) fn folder_without_history(&self) -> Option<String> {
+        let folder = if self.keys.is_prefix { self.keys.clone() } else { self.keys.parent() };
+        self.status.as_ref()?.prefixes.is_empty().then_some(folder.name)
+    }
+
     /// Whether the servers have more versions than were read.
     pub fn is_truncated(&self) -> bool {
         self.status.as_ref().is_some_and(|status| status.total > self.rows.len())

@@ -233,6 +233,11 @@ pub(crate) trait DialogAction {
         delivery.requests.first()?.shell(model.cluster.shell())
     }
 
+    /// The action that the dialog advises to take first. `ctrl-t` opens it instead.
+    fn advised(&self) -> Option<AnyAction> {
+        None
+    }
+
     /// The work that carries out the action; `None` if something that it needs is missing.
     fn plan(&self, model: &Model) -> Option<Plan>;
 

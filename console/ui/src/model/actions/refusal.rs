@@ -55,6 +55,8 @@ pub(crate) enum Refusal {
     NotKeys,
     #[error("{}", t!("only the rows of :search can be deleted here"))]
     NothingFound,
+    #[error("{}", t!("the history is not known to be off here: H shows that of a folder"))]
+    HistoryNotOff,
     #[error("{}", t!("no key was changed here"))]
     NothingToUndo,
     #[error("{}", t!("no {object} is selected", object = .0.word()))]

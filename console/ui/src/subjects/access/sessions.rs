@@ -11,7 +11,8 @@ use shared_i18n::t;
 use shared_lists::field::Row;
 use shared_lists::rows::session::SessionRow;
 
-use super::locks::{Lock, keys_of};
+use super::locks::keys_of;
+use crate::cluster::locks::Lock;
 use crate::messages::KindId;
 use crate::messages::field::Field;
 use crate::messages::object::Named;
@@ -72,16 +73,15 @@ impl Resource for Session {
     const PERMISSION: &'static str = "session:read";
     const NEEDS_ACLS: bool = false;
     const COLUMNS: &'static [Column<Self>] = &[
-        shared_column!("NAME", SessionRow::NAME, (8, 32), listed).strong(),
-        shared_column!("NODE", SessionRow::NODE, (6, 32), listed),
-        shared_column!("LOCKS", SessionRow::KEYS, (12, 48), listed)
+        shared_column!("NAME", SessionRow::NAME, (12, 32), listed).strong().shrinks(),
+        shared_column!("NODE", SessionRow::NODE, (12, 32), listed).shrinks(),
+        shared_column!("LOCKS", SessionRow::KEYS, (24, 24), listed)
             .title(|model| (!model.setup.is_headless).then_some("LOCKS".into()))
-            .shrinks()
-            .rank(1),
+            .grows(),
         shared_column!("TTL", SessionRow::TTL, (3, 8), listed).right().rank(2),
         shared_column!("BEHAVIOR", SessionRow::BEHAVIOR, (8, 8), listed).rank(3),
         shared_column!("CHECKS", SessionRow::CHECKS, (6, 32), listed).rank(4),
-        shared_column!("ID", SessionRow::ID, (8, 36), listed).faint().grows(),
+        shared_column!("ID", SessionRow::ID, (9, 36), listed).faint().shrinks().rank(1),
     ];
     const DEFINITION: Option<Definition<Self>> = Some(Definition {
         fields: SessionRow::fields,

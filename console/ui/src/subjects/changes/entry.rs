@@ -2,15 +2,18 @@
 
 use shared_api::changes::{Action, Change, Kind, Object};
 use shared_api::kv_history::Author;
+use shared_cluster::mark::Mark;
 use shared_i18n::t;
 use shared_text::format;
 
-use crate::cluster::event_log::change_entry::{action_word, label};
+use crate::cluster::event_log::change_entry::{action_word, holder_name, label, lock_mark, lock_text};
+use crate::cluster::event_log::difference::{self, DiffLine};
 use crate::cluster::event_log::object_word;
 use crate::messages::field::Field;
 use crate::messages::object::ObjectRef;
 use crate::model::Model;
 use crate::model::kind::detail::Detail;
+use crate::subjects::access::locks::LOCKS;
 use crate::subjects::access::policies::POLICIES;
 use crate::subjects::access::roles::ROLES;
 use crate::subjects::access::tokens::TOKENS;
@@ -62,5 +65,28 @@ pub(crate) fn detail(model: &Model, change: &Change) -> Detail {
     };
     detail.extend(change.author.iter().map(|author| by(t!("author"), author)));
     detail.extend(change.earlier_authors.iter().map(|author| by(t!("earlier author"), author)));
+    if let Some(lock) = &change.lock {
+        let text = lock_text(holder_name(lock), lock.action);
+        detail.push(Field::new(t!("lock"), text).marked(lock_mark(lock.action)).linked(LOCKS.object(&object.id)));
+    }
+    detail.begin_section();
+    detail.extend(difference_fields(change));
     detail
+}
+
+fn difference_fields(change: &Change) -> Vec<Field> {
+    let has_versions = matches!(change.object.kind, Kind::Service | Kind::Policy | Kind::Role);
+    if has_versions && change.action == Action::Updated && change.difference.is_none() {
+        return vec![
+            Field::new(t!("difference"), t!("unknown: the earlier version was not kept")).marked(Mark::Unknown),
+        ];
+    }
+    let lines = difference::lines(change);
+    let mut fields = Vec::new();
+    // The name of a field is no label, since a label may be cut.
+    for of_field in lines.chunk_by(|a, b| a.field == b.field) {
+        fields.push(Field::new(t!("changed"), of_field[0].field));
+        fields.extend(of_field.iter().map(|DiffLine { sign, text, .. }| Field::new(&format!("{sign:>12}"), &**text)));
+    }
+    fields
 }

@@ -5,7 +5,7 @@ use shared_i18n::t;
 use shared_lists::value::Value;
 
 use crate::cluster::event_log::change_entry::{action_word, author_names, authors, label};
-use crate::cluster::event_log::object_word;
+use crate::cluster::event_log::{difference, object_word};
 use crate::messages::{KindId, Screen, Source};
 use crate::model::Model;
 use crate::model::kind::ObjectKind;
@@ -29,7 +29,7 @@ pub static CHANGES: ObjectKind = ObjectKind {
             }
         },
         remark,
-        extra_columns: &["id", "node", "index"],
+        extra_columns: &["id", "node", "index", "difference"],
         ..ListVerb::new("changes", "list the registrations, keys and ACLs that changed in the last hour")
     }),
     ..ObjectKind::new(KindId::Changes, Screen::Changes, || t!("Changes"))
@@ -68,6 +68,10 @@ impl Rows for ChangeRows {
         Column::<Change>::new("NODE", &["node"], (4, 32), |_, row| row.object.node.as_str().into()).optional(),
         Column::<Change>::new("ID", &["id"], (8, 36), |_, row| row.object.id.as_str().into()).optional(),
         Column::<Change>::new("INDEX", &["index"], (5, 14), |_, row| Value::Count(row.index)).number().optional(),
+        Column::<Change>::new("DIFFERENCE", &["difference"], (10, 48), |_, row| {
+            Value::prose(difference::texts(row).join("; "))
+        })
+        .optional(),
     ];
     const SORT: Option<usize> = None;
 

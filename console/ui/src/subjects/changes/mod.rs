@@ -3,4 +3,4 @@
 
 pub(crate) mod entry;
 pub mod kind;
-pub(crate) mod notes;
+pub mod notes;

@@ -11,6 +11,7 @@ use crate::messages::connection::AgentKind;
 use crate::model::Model;
 use crate::model::kind::column::cell_text;
 use crate::model::kind::lists::{self, List};
+use crate::text::markdown::escaped;
 
 /// The report includes events from this long before the first failed attempt.
 const BEFORE_US: i64 = 30_000_000;
@@ -138,16 +139,4 @@ fn timeline(model: &Model, attempts: &[&Election]) -> Vec<(WallTime, String, Str
     lines.sort_by_key(|(at, ..)| *at);
     lines.truncate(LINES_MAX);
     lines
-}
-
-/// Escapes a text from the network for Markdown, so that it can neither end a table cell nor become markup.
-fn escaped(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for c in format::clean(text).chars() {
-        if matches!(c, '\\' | '|' | '<' | '[' | '*' | '`') {
-            out.push('\\');
-        }
-        out.push(c);
-    }
-    out
 }

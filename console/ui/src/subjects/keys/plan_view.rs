@@ -32,7 +32,8 @@ impl Proposal {
         };
         let mut lines = vec![(if self.counts.lost() > 0 { Mark::Warning } else { Mark::Good }, counts)];
         lines.extend(self.loss().warning());
-        lines.extend(self.notes.iter().chain(&self.history_note).cloned());
+        lines.extend(self.notes.iter().cloned());
+        lines.extend(self.history_note.iter().map(|note| (note.mark, note.text.clone())));
         lines
     }
 

@@ -10,6 +10,7 @@ use super::kind::{KEYS, VALUE};
 use super::layout;
 use crate::cluster::keys::NAMES_MAX;
 use crate::messages::Source;
+use crate::messages::key_plan::HistoryNote;
 use crate::model::pane_layout::Layout;
 use crate::model::scene::Scene;
 use crate::panes::{filter_line, list, placeholder};
@@ -36,7 +37,7 @@ fn filter(scene: Scene<'_>, area: Rect, buf: &mut Buffer) -> Rect {
     let keys = &scene.model.cluster.private.keys;
     let filter = &keys.table.settings.filter;
     match keys.undo.as_ref().and_then(|record| record.history_note.as_ref()) {
-        Some((mark, text)) if !filter.open && filter.text.is_empty() => {
+        Some(HistoryNote { mark, text, .. }) if !filter.open && filter.text.is_empty() => {
             line(buf, row(area, 0), &[piece(format!(" {text}"), scene.theme.mark(*mark))], scene.ellipsis());
         }
         _ => filter_line::draw(scene, row(area, 0), buf, &KEYS, &[]),

@@ -1,6 +1,7 @@
 //! Collects current problems for the "Needs attention" pane, worst first.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use shared_cluster::quorum::Quorum;
 use shared_cluster::wording;
@@ -48,6 +49,7 @@ pub fn survey(model: &Model) -> Survey {
         agents: agent.into_iter().collect(),
         conditions: model.cluster.conditions().cloned(),
         services: Some(unhealthy_services(model)),
+        locks: Arc::clone(&model.cluster.private.changes.locks),
         ..Survey::default()
     }
 }
@@ -63,9 +65,11 @@ fn unhealthy_services(model: &Model) -> BTreeMap<String, Instances> {
 /// The model as the input of the rules.
 pub fn facts<'a>(model: &'a Model, survey: &'a Survey) -> Facts<'a> {
     let members = model.cluster.members.lan();
+    let reported = survey.flapping_checks();
     let checks = model.cluster.checks.rows().iter().filter_map(|check| {
         let flaps = if check.since.is_some() { check.flaps(model.cluster.now) } else { None };
-        (check.health <= Health::Warning || flaps.is_some()).then(|| CheckReport {
+        let is_flapping = flaps.is_some() || reported.contains(&(check.node.as_str(), check.id.as_str()));
+        (check.health <= Health::Warning || is_flapping).then(|| CheckReport {
             node: &check.node,
             id: &check.id,
             service: &check.service,

@@ -22,6 +22,7 @@ use crate::model::kind::object::Location;
 use crate::model::kind::pane::PaneSpec;
 use crate::model::kind::{ObjectKind, Open};
 use crate::model::{Model, pane_layout};
+use crate::subjects::access::locks::LOCKS;
 use crate::subjects::checks::kind::CHECKS;
 use crate::subjects::events::kind::EVENTS;
 use crate::subjects::members::kind::MEMBERS;
@@ -33,6 +34,11 @@ pub static ATTENTION: ObjectKind = ObjectKind {
         // A healthy catalog costs no request.
         if model.cluster.checks.failing().next().is_some() {
             watch.all_instances = model.cluster.services.revision();
+        }
+        // The handovers of locks are cheap only from the servers' list: a comparison would read all values.
+        let has_list = model.cluster.members.has_quorate_servers && !model.cluster.private.changes.is_compared();
+        if has_list && !model.setup.is_headless {
+            watch.lists.push(KindId::Changes);
         }
     },
     depends_on: |_, listing| matches!(listing, Listing::Members | Listing::Checks),
@@ -130,6 +136,9 @@ fn detail(model: &Model) -> Option<Detail> {
         let duration = duration_text(model, problem.since, known_since(model, problem));
         detail.extend(duration.map(|duration| Field::new(t!("for"), duration)));
         detail.extend(problem.member.as_ref().map(|node| Field::new(t!("node"), node).linked(MEMBERS.object(node))));
+    }
+    if problem.what == "lock" && model.cluster.private.changes.locks.contains_key(&problem.subject) {
+        detail.push(Field::new(t!("lock"), &problem.subject).linked(LOCKS.object(&problem.subject)));
     }
     if !problem.fix.is_empty() {
         detail.push(Field::new(t!("fix"), problem.fix.clone()));

@@ -13,6 +13,7 @@ use shared_cluster::wording::first_names;
 use shared_i18n::t;
 use shared_values::key_value::name_error;
 
+use super::enable_history::EnableHistory;
 use crate::cluster::keys::application::Application;
 use crate::messages::Screen;
 use crate::messages::answer::Found;
@@ -25,6 +26,7 @@ use crate::model::actions::dialog_view::{Body, DialogView, Line};
 use crate::model::actions::own_agent::OwnAgent;
 use crate::model::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Stakes, marks};
 use crate::model::dialog::Field;
+use crate::subjects::actions::AnyAction;
 use crate::subjects::keys::kind::KEYS;
 use crate::subjects::target::selected_key;
 use crate::text::text_field::TextField;
@@ -321,6 +323,10 @@ impl DialogAction for ChangeKeys {
             }
             Intent::DeleteFound(_) | Intent::Copy { .. } | Intent::Undo | Intent::Finish => None,
         }
+    }
+
+    fn advised(&self) -> Option<AnyAction> {
+        Some(EnableHistory::of(self.proposal()?.history_note.as_ref()?.unrecorded_folder.as_ref()?).into())
     }
 
     fn plan(&self, model: &Model) -> Option<Plan> {

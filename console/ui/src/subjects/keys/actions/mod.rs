@@ -2,6 +2,7 @@
 
 pub mod change;
 pub mod create;
+pub mod enable_history;
 pub mod export;
 pub mod write;
 

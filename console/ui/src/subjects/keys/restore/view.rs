@@ -3,6 +3,7 @@
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use shared_api::kv_history::View;
+use shared_cluster::change_request::key_argument;
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
 use shared_lists::shown;
@@ -13,7 +14,6 @@ use super::kind::{BACKUP_DIFF, DIFF};
 use crate::cluster::keys::diff::LineKind;
 use crate::messages::Screen;
 use crate::messages::backup::Section;
-use crate::messages::key_query::Selection;
 use crate::model::Model;
 use crate::model::kind::ObjectKind;
 use crate::model::scene::Scene;
@@ -55,11 +55,16 @@ pub(crate) fn versions(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         (_, Some(why)) => why.to_owned(),
         (None, _) if model.playhead.is_some() => t!("not in the history: \\ returns to the present").to_owned(),
         (None, _) => placeholder::waiting(scene),
-        (Some(status), _) if status.prefixes.is_empty() => {
-            let folder = if history.keys.is_prefix { history.keys.clone() } else { history.keys.parent() };
+        (Some(status), _) if let Some(folder) = history.folder_without_history() => {
+            let prefix = key_argument(&folder);
+            let remedy = if model.setup.read_only {
+                format!("`agent kv history -enable {prefix}`")
+            } else {
+                "ctrl-t".to_owned()
+            };
             let advice = t!(
-                "The history is off for these keys. `agent kv history -enable{prefix}` records from now on; for earlier values, open a backup with `console --snapshot FILE`.",
-                prefix = Selection::key(&folder.name).arguments()
+                "The history is off for these keys: {remedy} turns it on. For earlier values, open a backup with `console --snapshot FILE`.",
+                remedy
             );
             let trash = match status.trash.map(|trash| trash.contents) {
                 None => "",
