@@ -222,6 +222,12 @@ def scripts(cluster: Shop) -> str:
         return terminal.picture("no service loses", r"\n\$ *\n")
 
 
+def zones(cluster: Shop) -> str:
+    with cluster.shell(30) as terminal:
+        terminal.enter("console impact --group zone")
+        return terminal.picture("zone eu-west-1c", "payments-api loses its last", r"\n\$ *\n")
+
+
 def apply(cluster: Shop) -> str:
     with cluster.shell(30) as terminal:
         terminal.enter("console export cluster --kind policies --folder shop/")
@@ -297,6 +303,6 @@ SCENES: dict[str, Callable[[Shop], str]] = {
     for scene in (
         *(overview, attach, failing_check, drain, log, edit_key, key_history, backup, changes, who_may, tokens),
         *(rollout, search, apply, scripts, post_mortem, remove_server, restart, doctor, election, replay, recovery),
-        *(locks, console),
+        *(locks, zones, console),
     )
 }

@@ -127,6 +127,7 @@ class Shop(Cluster):
             "addresses": {"http": loopback(node)},
             # The default of 5 minutes would delay the output of checks.
             "check_update_interval": "1s",
+            "node_meta": {"zone": zone(node)},
             "services": [service(it) for it in INSTANCES if it["node"] == node],
         }
         self.configure(node, settings)
@@ -171,6 +172,12 @@ class Shop(Cluster):
 
     def shell(self, rows: int) -> Terminal:
         return Terminal(self.directory, self.console_env, ["env", "PS1=$ ", "sh"], rows)
+
+
+def zone(node: str) -> str:
+    """Each server has a zone of its own, and the clients are in the zone of their subnet."""
+    subnet, host = map(int, ADDRESSES[node].split(".")[2:])
+    return "eu-west-1" + "abc"[(subnet or host) - 1]
 
 
 def loopback(node: str) -> str:

@@ -1,5 +1,6 @@
 //! The table of the command line's flags, and the parsers of their values.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use color_eyre::eyre::{Result, bail, eyre};
@@ -199,6 +200,19 @@ pub const FLAGS: &[Flag] = &[
             Ok(())
         },
     ),
+    flag("count", "N", "wait: until the filter admits at least N rows, N..M rows, or none  [1]", |options, value| {
+        options.count = Some(parse_count_range(value)?);
+        Ok(())
+    })
+    .only(&["wait"]),
+    flag("all", "FILTER", "wait: until all those rows also match this filter", |options, value| {
+        if options.all.replace(value.to_owned()).is_some() {
+            bail!("is given twice; separate the conditions by spaces in one");
+        }
+        Ok(())
+    })
+    .only(&["wait"]),
+    switch("partial", "wait: if ACLs hide rows, judge the others", sets!(partial)).only(&["wait"]),
     flag("can-lose", "N", "wait: until this many servers may fail", |options, value| {
         options.can_lose = Some(parse_count(value)?);
         Ok(())
@@ -380,6 +394,16 @@ fn parse_address(value: &str) -> Result<String> {
         bail!("needs the HTTP address of an agent, such as {ADDRESS_DEFAULT}, not {value:?}");
     }
     Ok(value.to_owned())
+}
+
+/// Parses `N` as at least N, `N..M` with both ends, and `none` or `0` as no row.
+fn parse_count_range(value: &str) -> Result<RangeInclusive<usize>> {
+    let range = match value.split_once("..") {
+        Some((least, most)) => least.parse().ok().zip(most.parse().ok()).map(|(least, most)| least..=most),
+        None if value == "none" => Some(0..=0),
+        None => value.parse().ok().map(|least| if least == 0 { 0..=0 } else { least..=usize::MAX }),
+    };
+    range.filter(|range| !range.is_empty()).ok_or_else(|| eyre!("must be like 30, 28..30 or none, not {value:?}"))
 }
 
 fn parse_count(value: &str) -> Result<usize> {

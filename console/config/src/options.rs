@@ -1,5 +1,6 @@
 //! Parses the command line's flags, in the notation of Consul's programs: `-x v`, `-x=v`, `--x`.
 
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -62,6 +63,12 @@ pub struct Options {
     pub leader: bool,
     pub service: Option<String>,
     pub instances: Option<usize>,
+    /// The numbers of rows at which `console wait` succeeds.
+    pub count: Option<RangeInclusive<usize>>,
+    /// The filter that all those rows must match.
+    pub all: Option<String>,
+    /// Whether a wait may judge only the rows that the token reads.
+    pub partial: bool,
     pub timeout: Option<Duration>,
     /// The command that restarts a server, or ships a backup.
     pub exec: Option<String>,

@@ -39,6 +39,7 @@ mod random_plans;
 mod recording;
 mod rehearsal;
 mod return_to_cluster;
+mod rollouts_and_zones;
 mod search;
 mod simulated_verb;
 mod tables;

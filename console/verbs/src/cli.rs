@@ -55,10 +55,10 @@ impl Verb {
             bail!("unexpected argument {argument:?}");
         }
         if options.filter.is_some() && !self.flags.contains(&"filter") {
-            bail!("--filter is for the lists of console get");
+            bail!("--filter is for the lists of console get, wait and impact");
         }
         if options.group.is_some() && !self.flags.contains(&"group") {
-            bail!("--group is for the lists of console get");
+            bail!("--group is for the lists of console get, and impact");
         }
         options.check_verb(self.name)
     }
@@ -214,24 +214,25 @@ const VERBS: &[Verb] = &[
     Verb {
         name: "wait",
         group: Group::State,
-        arguments: "",
-        help: "wait for a spare server, a leader or a service\n\
+        arguments: "[LIST]",
+        help: "wait for rows of a list, a spare server or a leader\n\
+               LIST is a kind of console get. For a rollout: console wait instances --filter service=web \
+               --count 30 --all \"meta.version=2.4.1 status=passing\"\n\
                Only evidence that is newer than the question counts.\n\
                Exit code: 0 when all conditions hold, 2 at the timeout, 1 on an error.",
-        flags: SCRIPT,
+        flags: &["addr", "json", "filter"],
         run: Run::Function(|options| Ok(print_report(wait::report(&target(options)?, options)?))),
     },
     Verb {
         name: "impact",
         group: Group::Questions,
-        arguments: "NODE...",
+        arguments: "[NODE...]",
         help: "print quorum, services and locks without these nodes\n\
+               --filter chooses among the catalog-nodes, and --group zone takes each zone in turn.\n\
                Exit code after a crash: 0 if one more server may fail, 2 if none may, \
                3 if the quorum is lost; 1 on an error. For services and locks, --json has Severe.",
-        flags: SCRIPT,
-        run: Run::Function(|options| {
-            Ok(print_report(impact::report(&target(options)?, &options.arguments, options.json)?))
-        }),
+        flags: &["addr", "json", "filter", "group"],
+        run: Run::Function(|options| Ok(print_report(impact::report(&target(options)?, options)?))),
     },
     Verb {
         name: "why",
@@ -523,7 +524,8 @@ fn refuse_demo(_: &Options) -> Result<ExitCode> {
 }
 
 fn print_list(kind: &'static ObjectKind, verb: ListVerb, options: &Options) -> Result<ExitCode> {
-    let filter = options.filter.as_deref().map(tables::parse_filter).transpose()?.unwrap_or_default();
+    let filter = options.filter.as_deref().map(|text| tables::parse_filter("--filter", text));
+    let filter = filter.transpose()?.unwrap_or_default();
     if options.follow && options.group.is_some() {
         bail!("--group counts the rows once, so it cannot be combined with --follow");
     }

@@ -24,7 +24,7 @@ use crate::tables::{format, set_filter};
 /// Prints the past events, then new ones as they arrive, each on a line. Ends when nobody reads them.
 pub(crate) fn follow_events(target: &Target, recordings: &[PathBuf], filter: Filter, is_json: bool) -> Result<()> {
     let (mut observer, _) = observe_events(target, recordings)?;
-    set_filter(&mut observer.model, &EVENTS, filter)?;
+    set_filter(&mut observer.model, &EVENTS, "--filter", filter)?;
     if let Some(field) = &EVENT_ROWS.settings(&observer.model).filter.unknown_field {
         remark(&format!("--filter has the unknown field {field:?}, so that term is searched as text"));
     }

@@ -55,7 +55,7 @@ fn place_of_set(keys: KeySet) -> &'static str {
     match keys {
         KeySet::Tab | KeySet::Zoom => "several panes",
         KeySet::Filter | KeySet::Sort => "a list",
-        KeySet::Nodes => "a node",
+        KeySet::Nodes | KeySet::Impact => "a node",
         KeySet::Maintenance => "a node, instance or check",
         KeySet::Timeline => "Raft",
         KeySet::EventLog => "Events, a log",

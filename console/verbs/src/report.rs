@@ -40,7 +40,7 @@ pub fn write(target: &Target, recordings: &[PathBuf], options: &Options) -> Resu
     if options.json || options.arguments.len() > 1 {
         bail!("report writes one HTML file; console doctor --json has the findings");
     }
-    let filter = options.filter.as_deref().map(parse_filter).transpose()?.unwrap_or_default();
+    let filter = options.filter.as_deref().map(|text| parse_filter("--filter", text)).transpose()?.unwrap_or_default();
     let Examination { findings, mut model, .. } = examine(target, recordings)?;
     let since_us = u64::try_from(options.since.unwrap_or(SINCE_DEFAULT).as_micros()).unwrap_or(u64::MAX);
     let start = WallTime::from_micros(model.cluster.now.micros().saturating_sub_unsigned(since_us).max(0));
@@ -89,7 +89,7 @@ impl Events {
         let mut remarks = notes(&model);
         remarks.extend(failure.map(|why| format!("Past events are missing: {why}.")));
         remarks.extend((!filter.text.is_empty()).then(|| format!("Filter: {}", filter.text)));
-        set_filter(&mut model, &EVENTS, filter)?;
+        set_filter(&mut model, &EVENTS, "--filter", filter)?;
         check_fields(&model, &EVENTS)?;
         Ok(Self { model, remarks })
     }

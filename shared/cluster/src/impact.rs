@@ -4,7 +4,9 @@
 //! force-leave or peer removal also reduces V, and the remaining live voters must form the new majority.
 
 use serde::{Deserialize, Serialize};
+use shared_i18n::t;
 
+use super::mark::Mark;
 use super::quorum::Quorum;
 use super::server::{ServerRole, ServerRow};
 
@@ -172,24 +174,57 @@ pub fn leaving_all(servers: &[ServerRow], nodes: &[String], forced: bool) -> Opt
     Some(QuorumImpact { now, after, later, is_lost, is_hidden, leads })
 }
 
-/// Quorum after a simultaneous crash of these servers, and whether the leader is among them. Learners and failed
-/// servers change nothing.
-pub fn crashing(servers: &[ServerRow], nodes: &[&str]) -> (Quorum, bool) {
-    let mut after = Quorum::of(servers);
-    let lost = servers.iter().filter(|row| nodes.contains(&row.node.as_str()) || nodes.contains(&row.id.as_str()));
-    let mut leads = false;
-    for row in lost.filter(|row| row.in_raft) {
-        leads |= row.role == ServerRole::Leader;
-        match (row.vote, row.up) {
-            (Some(true), Some(true)) => {
-                after.up -= 1;
-                after.unhealthy -= usize::from(row.is_up_and_unhealthy());
+/// The simultaneous crash of some nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Crash {
+    pub after: Quorum,
+    /// Whether the leader is among the nodes.
+    pub leads: bool,
+    /// Whether there is a leader, which shows that the running voters reach each other.
+    pub has_leader: bool,
+    /// Whether it is unknown for some servers if they have a vote.
+    pub is_hidden: bool,
+}
+
+impl Crash {
+    /// Takes names or Raft IDs. Clients, learners and failed servers change nothing.
+    pub fn of(servers: &[ServerRow], nodes: &[&str]) -> Self {
+        let mut after = Quorum::of(servers);
+        let lost = servers.iter().filter(|row| nodes.contains(&row.node.as_str()) || nodes.contains(&row.id.as_str()));
+        let mut leads = false;
+        for row in lost.filter(|row| row.in_raft) {
+            leads |= row.role == ServerRole::Leader;
+            match (row.vote, row.up) {
+                (Some(true), Some(true)) => {
+                    after.up -= 1;
+                    after.unhealthy -= usize::from(row.is_up_and_unhealthy());
+                }
+                (Some(true), None) => after.unseen -= 1,
+                _ => {}
             }
-            (Some(true), None) => after.unseen -= 1,
-            _ => {}
+        }
+        let is_hidden = servers.iter().any(|row| row.in_raft && row.vote.is_none());
+        let has_leader = servers.iter().any(|row| row.role == ServerRole::Leader);
+        Self { after, leads, has_leader, is_hidden }
+    }
+
+    /// The effect on the quorum in one line.
+    pub fn describe(&self) -> (Mark, String) {
+        let Self { after, leads, has_leader, is_hidden } = *self;
+        if is_hidden || after.voters == 0 {
+            return (Mark::Unknown, t!("the effect on the quorum is unknown").to_owned());
+        }
+        let counts = t!("voters up: {up}, needed: {need}", up = after.up, need = after.need());
+        match crash(after) {
+            CrashResult::NoQuorum => (Mark::Failed, format!("{}: {counts}", t!("NO QUORUM"))),
+            CrashResult::QuorumHolds { .. } if has_leader => {
+                let mark = if after.is_at_risk() { Mark::Warning } else { Mark::Good };
+                let election = if leads { t!("; a new leader is elected") } else { "" };
+                (mark, format!("{}: {counts}{election}", t!("the quorum holds")))
+            }
+            _ => (Mark::Unknown, format!("{}: {counts}", t!("the quorum is uncertain"))),
         }
     }
-    (after, leads)
 }
 
 #[cfg(test)]
@@ -255,7 +290,7 @@ mod tests {
     /// Expected: live voters after the crash, and whether they are a majority.
     #[track_caller]
     fn check_crash(spec: &str, nodes: &[&str], expected: (usize, bool)) {
-        let (after, _) = crashing(&servers(spec), nodes);
+        let after = Crash::of(&servers(spec), nodes).after;
         assert_eq!((after.up, after.is_met()), expected, "{spec}, {nodes:?} crash");
     }
 
@@ -266,6 +301,17 @@ mod tests {
         check_crash("ff", &["srv-1"], (1, false));
         check_crash("ffx", &["srv-3"], (2, true));
         check_crash("ffl", &["srv-3", "web-1"], (2, true));
+    }
+
+    #[test]
+    fn a_crash_is_called_safe_or_fatal_only_if_that_is_known() {
+        let mark = |spec: &str, nodes: &[&str]| Crash::of(&servers(spec), nodes).describe().0;
+        assert_eq!(mark("Lff", &["web-1"]), Mark::Good);
+        assert_eq!(mark("Lff", &["srv-1"]), Mark::Warning);
+        assert_eq!(mark("Lff", &["srv-1", "srv-2"]), Mark::Failed);
+        for spec in ["Lf?", "Lfb", "fff", ""] {
+            assert_eq!(mark(spec, &["srv-1"]), Mark::Unknown, "{spec}");
+        }
     }
 
     #[test]

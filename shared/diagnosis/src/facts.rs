@@ -308,6 +308,8 @@ pub struct Disk {
 pub struct CatalogNode {
     pub name: String,
     pub id: String,
+    /// Empty if the node names no zone.
+    pub zone: String,
     /// The node's metadata say that it has no agent.
     pub is_external: bool,
     /// The node has the metadata that only its own agent writes.

@@ -45,6 +45,8 @@ pub struct DoubtfulCheck {
 pub struct Instances {
     /// The node of each instance.
     pub nodes: Vec<String>,
+    /// The node of each instance that is not critical. Only the doctor knows them.
+    pub healthy_nodes: Vec<String>,
     /// Each instance has a critical check, or is on a node with one.
     pub is_down: bool,
     /// The nodes of the instances that have each peculiarity, once for each instance.

@@ -39,6 +39,7 @@ mod shape;
 mod symptoms;
 #[cfg(test)]
 mod tests;
+mod zones;
 
 pub use causes::merge_effects;
 pub use facts::{

@@ -7,7 +7,7 @@ use shared_api::conditions::Kind;
 
 use super::{
     Facts, Finding, backups, catalog, checks, deletions, federation, gossip, hosts, instances, interruptions, locks,
-    log, paths, proportions, quorum, repetitions, replicas, requests, security, servers, settings,
+    log, paths, proportions, quorum, repetitions, replicas, requests, security, servers, settings, zones,
 };
 
 /// Defines [`Rule`] by one row for each: `Name = "id", function => kinds of conditions`.
@@ -131,6 +131,7 @@ rules! {
     ServiceUnchecked = "service-unchecked", instances::unchecked;
     HttpNotOnLoopback = "http-not-on-loopback", settings::http_not_on_loopback;
     EvenVoters = "even-voters", quorum::even_voters;
+    SingleZone = "single-zone", zones::single_zone;
     BootstrapFlag = "bootstrap-flag", quorum::bootstrap_flag;
     ServerLeavesOnStop = "server-leaves-on-stop", servers::leave_on_stop;
     VersionSkew = "version-skew", gossip::version_skew;

@@ -1,6 +1,7 @@
 //! An operator's questions that take several reads and change nothing.
 
 pub mod backup_file;
+pub mod completeness;
 mod denied;
 pub mod dependents;
 pub mod dns;

@@ -1,5 +1,5 @@
-//! Reads the effect of an action on services and locks. Only the affected nodes and their services are read, and keys
-//! only if a session would end.
+//! Reads the effect of an action on services and locks. A few nodes and services are read one by one, and many with
+//! the whole catalog. Keys are read only if a session would end.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, TryFutureExt};
 use serde::Deserialize;
 use shared_acl::Resource;
-use shared_api::catalog::{NodeService, NodeServices};
+use shared_api::catalog::{NodeInfo, NodeService, NodeServices};
 use shared_api::health::{HealthCheck, ServiceEntry};
 use shared_api::session::Session;
 use shared_client::{Client, Error};
@@ -19,29 +19,68 @@ use crate::base::inquiry_error::InquiryError;
 
 /// The time limit for reading the effect, for which a dialog is waiting.
 const TIME_LIMIT: Duration = Duration::from_secs(15);
+/// The most nodes, and the most services, that get a request each. A zone may have thousands.
+const SINGLE_READS_MAX: usize = 32;
 
 /// Reads the effect of these disruptions on services and locks. If a read fails, the effect is reported as unknown.
 pub fn read<'a>(client: &'a Client, disruptions: &'a [Disruption]) -> BoxFuture<'a, ServiceImpact> {
-    let unknown = |error: InquiryError| ServiceImpact::unreadable(error.to_string());
-    within(TIME_LIMIT, try_read(client, disruptions)).unwrap_or_else(unknown).boxed()
+    Exposure::read(client, disruptions).map(|exposure| exposure.impact(disruptions)).boxed()
 }
 
-async fn try_read(client: &Client, disruptions: &[Disruption]) -> Result<ServiceImpact, InquiryError> {
+/// The services, sessions and keys that some disruptions may affect. The effect of any part of them follows from it.
+pub struct Exposure {
+    /// The instances of each service.
+    services: Vec<Vec<ServiceEntry>>,
+    /// The sessions that end, by their ID.
+    sessions: BTreeMap<String, Ending>,
+    visibility: Visibility,
+}
+
+struct Ending {
+    session: Session,
+    /// The checks of the session's node, if an instance is deregistered there.
+    checks: Vec<HealthCheck>,
+    keys: Vec<String>,
+}
+
+impl Exposure {
+    pub fn read<'a>(client: &'a Client, disruptions: &'a [Disruption]) -> BoxFuture<'a, Self> {
+        let unknown = |error: InquiryError| Self::unreadable(error.to_string());
+        within(TIME_LIMIT, try_read(client, disruptions)).unwrap_or_else(unknown).boxed()
+    }
+
+    pub fn unreadable(cause: String) -> Self {
+        Self { services: Vec::new(), sessions: BTreeMap::new(), visibility: Visibility::Unreadable(cause) }
+    }
+
+    pub fn is_readable(&self) -> bool {
+        !matches!(self.visibility, Visibility::Unreadable(_))
+    }
+
+    /// The effect of all or some of the disruptions that were read.
+    pub fn impact(&self, disruptions: &[Disruption]) -> ServiceImpact {
+        let ends = |ending: &&Ending| disruptions.iter().any(|it| it.ends(&ending.session, &ending.checks));
+        let ending: Vec<&Ending> = self.sessions.values().filter(ends).collect();
+        let locks = ending.iter().flat_map(|it| it.keys.iter().map(|key| LostLock::new(key.clone(), &it.session)));
+        let mut locks: Vec<LostLock> = locks.collect();
+        locks.sort_by(|one, other| one.key.cmp(&other.key));
+        ServiceImpact {
+            services: self.services.iter().filter_map(|instances| ServiceLoss::of(disruptions, instances)).collect(),
+            locks,
+            sessions: ending.len(),
+            visibility: self.visibility.clone(),
+        }
+    }
+}
+
+async fn try_read(client: &Client, disruptions: &[Disruption]) -> Result<Exposure, InquiryError> {
     // Give up at once without a leader: each read would wait for one, and delay the actions that repair the cluster.
     if client.get("/v1/status/leader").query("stale", "").json::<String>().await?.is_empty() {
         return Err(InquiryError::NoLeader);
     }
     let reader = &Reader::new(client);
-    let names = read_all(disruptions.iter().map(|it| affected_services(reader, it)).collect()).await?;
-    let names: BTreeSet<String> = names.into_iter().flatten().collect();
-    let losses = read_all(names.iter().map(|name| loss(reader, disruptions, name)).collect()).await?;
-    let sessions = read_all(disruptions.iter().map(|it| ending_sessions(reader, it)).collect()).await?;
-    let sessions: BTreeMap<String, Session> = sessions.into_iter().flatten().map(|it| (it.id.clone(), it)).collect();
-    let mut impact = ServiceImpact {
-        services: losses.into_iter().flatten().collect(),
-        sessions: sessions.len(),
-        ..ServiceImpact::default()
-    };
+    let services = services(reader, disruptions).await?;
+    let mut sessions = sessions(reader, disruptions).await?;
     let mut listed = Vec::new();
     if disruptions.iter().any(|it| it.node().is_some()) {
         listed.extend([Resource::Node, Resource::Service]);
@@ -51,17 +90,66 @@ async fn try_read(client: &Client, disruptions: &[Disruption]) -> Result<Service
     }
     if !sessions.is_empty() {
         listed.push(Resource::Key);
-        impact.locks = match locks(reader, &sessions).await {
+        match add_keys(reader, &mut sessions).await {
             // Consul: with `acl.enable_key_list_policy`, the agent refuses to list the keys instead of filtering them.
             // The refusal therefore counts as a filtered list.
             Err(Error::Status { code: 403, .. }) => {
-                return Ok(ServiceImpact { visibility: Visibility::Filtered, ..impact });
+                return Ok(Exposure { services, sessions, visibility: Visibility::Filtered });
             }
-            locks => locks?,
-        };
+            result => result?,
+        }
     }
-    impact.visibility = reader.visibility(&listed).await;
-    Ok(impact)
+    Ok(Exposure { services, sessions, visibility: reader.visibility(&listed).await })
+}
+
+/// The instances of each service that may be affected.
+async fn services(reader: &Reader<'_>, disruptions: &[Disruption]) -> Result<Vec<Vec<ServiceEntry>>, Error> {
+    if disruptions.iter().filter_map(Disruption::node).count() <= SINGLE_READS_MAX {
+        let names = read_all(disruptions.iter().map(|it| affected_services(reader, it)).collect()).await?;
+        let names: BTreeSet<String> = names.into_iter().flatten().collect();
+        if names.len() <= SINGLE_READS_MAX {
+            return read_all(names.iter().map(|name| instances(reader, name)).collect()).await;
+        }
+    }
+    let nodes: Option<Vec<NodeInfo>> = reader.get("/v1/internal/ui/nodes").await?;
+    Ok(by_service(nodes.unwrap_or_default()))
+}
+
+/// Groups the instances of a dump as `/v1/health/service` does, which ignores the case of a service's name.
+fn by_service(nodes: Vec<NodeInfo>) -> Vec<Vec<ServiceEntry>> {
+    let mut by_name: BTreeMap<String, Vec<ServiceEntry>> = BTreeMap::new();
+    for NodeInfo { node, services, checks } in nodes {
+        let mut by_instance: BTreeMap<String, Vec<HealthCheck>> = BTreeMap::new();
+        for check in checks {
+            by_instance.entry(check.service_id.clone()).or_default().push(check);
+        }
+        let of_node = by_instance.remove("").unwrap_or_default();
+        for service in services {
+            let mut checks = by_instance.remove(&service.id).unwrap_or_default();
+            checks.extend_from_slice(&of_node);
+            let instances = by_name.entry(service.service.to_ascii_lowercase()).or_default();
+            instances.push(ServiceEntry { node: node.clone(), service, checks: Some(checks) });
+        }
+    }
+    by_name.into_values().collect()
+}
+
+async fn sessions(reader: &Reader<'_>, disruptions: &[Disruption]) -> Result<BTreeMap<String, Ending>, Error> {
+    let are_node_losses = disruptions.iter().all(|it| matches!(it, Disruption::NodeLoss(_)));
+    let ending: Vec<Ending> = if are_node_losses && disruptions.len() > SINGLE_READS_MAX {
+        Ending::among(reader.get("/v1/session/list").await?, disruptions, &[])
+    } else {
+        let reads = disruptions.iter().map(|it| ending_sessions(reader, it)).collect();
+        read_all(reads).await?.into_iter().flatten().collect()
+    };
+    Ok(ending.into_iter().map(|it| (it.session.id.clone(), it)).collect())
+}
+
+impl Ending {
+    fn among(sessions: Vec<Session>, disruptions: &[Disruption], checks: &[HealthCheck]) -> Vec<Self> {
+        let ending = sessions.into_iter().filter(|session| disruptions.iter().any(|it| it.ends(session, checks)));
+        ending.map(|session| Self { session, checks: checks.to_vec(), keys: Vec::new() }).collect()
+    }
 }
 
 async fn affected_services(reader: &Reader<'_>, disruption: &Disruption) -> Result<Vec<String>, Error> {
@@ -72,25 +160,25 @@ async fn affected_services(reader: &Reader<'_>, disruption: &Disruption) -> Resu
     Ok(services.into_iter().filter(|it| disruption.affects(node, &it.id)).map(|it| it.service).collect())
 }
 
-async fn loss(reader: &Reader<'_>, disruptions: &[Disruption], service: &str) -> Result<Option<ServiceLoss>, Error> {
-    let instances: Vec<ServiceEntry> = reader.get(&format!("/v1/health/service/{service}")).await?;
-    Ok(ServiceLoss::of(disruptions, &instances))
+async fn instances(reader: &Reader<'_>, service: &str) -> Result<Vec<ServiceEntry>, Error> {
+    reader.get(&format!("/v1/health/service/{service}")).await
 }
 
-async fn ending_sessions(reader: &Reader<'_>, disruption: &Disruption) -> Result<Vec<Session>, Error> {
+async fn ending_sessions(reader: &Reader<'_>, disruption: &Disruption) -> Result<Vec<Ending>, Error> {
+    let disruptions = std::slice::from_ref(disruption);
     if let Disruption::SessionEnd(id) = disruption {
-        return reader.get(&format!("/v1/session/info/{id}")).await.map_err(without_session_id);
+        let sessions = reader.get(&format!("/v1/session/info/{id}")).await.map_err(without_session_id)?;
+        return Ok(Ending::among(sessions, disruptions, &[]));
     }
     if !disruption.can_end_sessions() {
         return Ok(Vec::new());
     }
     let Some(node) = disruption.node() else { return Ok(Vec::new()) };
-    let mut sessions: Vec<Session> = reader.get(&format!("/v1/session/node/{node}")).await?;
+    let sessions: Vec<Session> = reader.get(&format!("/v1/session/node/{node}")).await?;
     let needs_checks = disruption.instance().is_some() && !sessions.is_empty();
     let checks: Vec<HealthCheck> =
         if needs_checks { reader.get(&format!("/v1/health/node/{node}")).await? } else { Vec::new() };
-    sessions.retain(|session| disruption.ends(session, &checks));
-    Ok(sessions)
+    Ok(Ending::among(sessions, disruptions, &checks))
 }
 
 /// Removes the session ID from an error, because the error's text becomes part of the impact, which may be recorded.
@@ -109,8 +197,13 @@ struct HeldKey {
     session: Option<String>,
 }
 
-/// The locks that these sessions hold. All keys are read, because Consul cannot list the keys of a session.
-async fn locks(reader: &Reader<'_>, sessions: &BTreeMap<String, Session>) -> Result<Vec<LostLock>, Error> {
+/// Gives each session the keys that it holds. All keys are read, because Consul cannot list the keys of a session.
+async fn add_keys(reader: &Reader<'_>, sessions: &mut BTreeMap<String, Ending>) -> Result<(), Error> {
     let keys: Vec<HeldKey> = reader.send(reader.client.get("/v1/kv/").query("recurse", "")).await?;
-    Ok(keys.into_iter().filter_map(|it| Some(LostLock::new(it.key, sessions.get(&it.session?)?))).collect())
+    for HeldKey { key, session } in keys {
+        if let Some(holder) = session.and_then(|id| sessions.get_mut(&id)) {
+            holder.keys.push(key);
+        }
+    }
+    Ok(())
 }

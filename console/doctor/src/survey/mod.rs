@@ -358,7 +358,15 @@ fn no_answer(address: &str, error: &Error) -> String {
 fn catalog_node(node: &Node) -> CatalogNode {
     let is_external = node.meta.as_ref().and_then(|meta| meta.get("external-node")).is_some_and(|it| it == "true");
     let is_of_agent = node.meta.as_ref().is_some_and(|meta| meta.contains_key(AGENT_METADATA));
-    CatalogNode { name: node.node.clone(), id: node.id.clone(), is_external, is_of_agent, ..CatalogNode::default() }
+    let zone = shared_lists::locality::zone(node.locality.as_deref(), node.meta.as_ref()).to_owned();
+    CatalogNode {
+        name: node.node.clone(),
+        id: node.id.clone(),
+        zone,
+        is_external,
+        is_of_agent,
+        ..CatalogNode::default()
+    }
 }
 
 /// The members to ask besides the `known` agents: the servers, and a sample of the clients.

@@ -9,7 +9,7 @@ use super::observe::{Observations, Statement, Table};
 
 type Falsification = (Kind, fn(&mut Observations));
 
-const FALSIFICATIONS: [Falsification; 28] = [
+const FALSIFICATIONS: [Falsification; 31] = [
     (Kind::VerbFails, |seen| seen.impacts[0].services.code = Some(1)),
     (Kind::MissingRow, |seen| drop(members(seen).rows.pop())),
     (Kind::InventedRow, |seen| set(&mut members(seen).rows[0], "node", "ghost")),
@@ -46,6 +46,10 @@ const FALSIFICATIONS: [Falsification; 28] = [
     (Kind::MissingRow, |seen| drop(seen.groups[0].of_verb.rows.pop())),
     (Kind::WrongCell, |seen| set(&mut seen.groups[2].on_screen.rows[0], "status", "{}")),
     (Kind::WrongCount, |seen| seen.groups[1].opened.iter_mut().for_each(String::clear)),
+    // The verbs `impact` and `wait`.
+    (Kind::FilterIsWrong, |seen| seen.impacts.last_mut().expect("a rack").named.clear()),
+    (Kind::WrongExitCode, |seen| seen.waits.iter_mut().for_each(|it| it.in_the_way.code = Some(0))),
+    (Kind::MissingRow, |seen| seen.waits.iter_mut().for_each(|it| it.in_the_way.rows.clear())),
     // The pages.
     (Kind::WrongCell, |seen| set(&mut page_of_services(seen)[0], "state", "passing")),
     (Kind::WrongOrder, |seen| page_of_services(seen).reverse()),

@@ -320,10 +320,10 @@ const VIEWING: &[Binding] = &[
     Binding {
         keys: "i",
         presses: &[c('i', Action::Impact)],
-        help: "impact of losing a server",
+        help: "impact of losing the nodes",
         footer: Some("impact"),
         group: Group::View,
-        valid: Valid::On(KeySet::Nodes),
+        valid: Valid::On(KeySet::Impact),
     },
     Binding {
         keys: "+ -",

@@ -7,7 +7,7 @@ use shared_cluster::deletion::short_id;
 use super::KindId;
 
 /// The key of a row, with its type erased.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct RowId(serde_json::Value);
 
 impl RowId {
@@ -15,7 +15,7 @@ impl RowId {
         Self(serde_json::to_value(key).unwrap_or_default())
     }
 
-    pub(crate) fn key<K: DeserializeOwned>(&self) -> Option<K> {
+    pub fn key<K: DeserializeOwned>(&self) -> Option<K> {
         K::deserialize(&self.0).ok()
     }
 }

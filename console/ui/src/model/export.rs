@@ -155,24 +155,29 @@ fn clean(text: &str) -> String {
 }
 
 fn of_list(model: &Model, kind: &'static ObjectKind, format: Format) -> Option<String> {
+    of_rows(model, kind, &positions(model, kind.list?).collect::<Vec<_>>(), format)
+}
+
+/// The rows of a list at these positions.
+pub fn of_rows(model: &Model, kind: &'static ObjectKind, positions: &[usize], format: Format) -> Option<String> {
     let list = kind.list?;
     let columns = columns(model, list);
     Some(match format {
-        Format::Text => plain(model, list, &columns),
-        Format::Json => json(model, list, &columns),
-        Format::Csv => csv(model, list, &columns),
+        Format::Text => plain(model, list, positions, &columns),
+        Format::Json => json(model, list, positions, &columns),
+        Format::Csv => csv(model, list, positions, &columns),
     })
 }
 
-fn plain(model: &Model, list: &dyn List, columns: &[usize]) -> String {
+fn plain(model: &Model, list: &dyn List, positions: &[usize], columns: &[usize]) -> String {
     let cell = |at: usize, column: usize| clean(&cell_text(model, &list.value(model, at, column)));
     let head: Vec<String> = columns.iter().map(|column| list.name(model, *column).to_uppercase()).collect();
-    let rows = positions(model, list).map(|at| columns.iter().map(|column| cell(at, *column)).collect());
+    let rows = positions.iter().map(|at| columns.iter().map(|column| cell(*at, *column)).collect());
     text_width::table(&std::iter::once(head).chain(rows).collect::<Vec<_>>())
 }
 
-fn json(model: &Model, list: &dyn List, columns: &[usize]) -> String {
-    let rows: Vec<Json> = positions(model, list).map(|at| object(model, list, columns, at)).collect();
+fn json(model: &Model, list: &dyn List, positions: &[usize], columns: &[usize]) -> String {
+    let rows: Vec<Json> = positions.iter().map(|at| object(model, list, columns, *at)).collect();
     format!("{:#}\n", Json::Array(rows))
 }
 
@@ -221,7 +226,7 @@ pub(crate) fn exact_text(model: &Model, value: Value<'_>) -> String {
     }
 }
 
-fn csv(model: &Model, list: &dyn List, columns: &[usize]) -> String {
+fn csv(model: &Model, list: &dyn List, positions: &[usize], columns: &[usize]) -> String {
     let cell = |at: usize, column: usize| match list.value(model, at, column) {
         Value::Unknown | Value::AgeOver(_) => "?".to_owned(),
         value @ (Value::Names(_) | Value::Pairs(_) | Value::History(_)) => exact_text(model, value),
@@ -233,7 +238,7 @@ fn csv(model: &Model, list: &dyn List, columns: &[usize]) -> String {
     };
     let mut text = String::new();
     text.push_str(&csv_line(columns.iter().map(|column| field(model, list, *column))));
-    for at in positions(model, list) {
+    for &at in positions {
         text.push_str(&csv_line(columns.iter().map(|column| cell(at, *column))));
     }
     text

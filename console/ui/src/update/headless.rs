@@ -1,5 +1,6 @@
 //! Arranges the model of a verb, which has no terminal and gets no keys.
 
+use crate::messages::object::RowId;
 use crate::messages::{CatalogPurpose, Screen};
 use crate::model::kind::{ObjectKind, lists};
 use crate::model::{Model, Setup};
@@ -37,6 +38,17 @@ pub fn set_grouping(model: &mut Model, kind: &'static ObjectKind, field: Option<
     if let Some(list) = kind.list {
         list.change(model).grouping = field.map(Grouping::by);
     }
+}
+
+/// The rows that the filter of a list admits, in their order.
+pub fn row_ids(model: &mut Model, kind: &'static ObjectKind) -> Vec<RowId> {
+    let Some(list) = kind.list else { return Vec::new() };
+    let positions = 0..list.len(model);
+    let id = |at| {
+        list.select(model, at);
+        list.selected_id(model)
+    };
+    positions.filter_map(id).collect()
 }
 
 /// Shows the columns that scripts rely on, and brings the rows in order as before a frame.

@@ -1,9 +1,10 @@
 //! The impact popup: the quorum after a crash of each server, after the fewest crashes that end it, and after a leave
-//! of the selected server; and the services and locks that depend on the marked or selected nodes.
+//! of the selected server; and the quorum, services and locks that depend on the selected node, the marked nodes or
+//! the selected group.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use shared_cluster::impact;
+use shared_cluster::impact::{self, Crash};
 use shared_cluster::mark::Mark;
 use shared_cluster::wording::{self, names};
 use shared_i18n::t;
@@ -23,14 +24,16 @@ use crate::widget::{Piece, piece};
 const NAMED_MAX: usize = 12;
 
 pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
-    let title = vec![
-        piece(t!("Impact"), scene.theme.part(Part::Strong)),
-        piece(t!("   if a server fails"), scene.theme.part(Part::Text)),
-    ];
-    let mut sections = vec![lines(scene), loss_of_nodes(&DialogView::new(scene, area))];
-    // The table of the quorum is the answer only for a server.
     let nodes = target::nodes(scene.model);
-    if !scene.model.cluster.servers.iter().any(|row| nodes.contains(&row.node)) {
+    let nodes: Vec<&str> = nodes.iter().map(String::as_str).collect();
+    let subject = match nodes.len() {
+        0 | 1 => t!("   if a server fails").to_owned(),
+        count => t!("   if these {count} nodes fail", count),
+    };
+    let title = vec![piece(t!("Impact"), scene.theme.part(Part::Strong)), piece(subject, scene.theme.part(Part::Text))];
+    let mut sections = vec![lines(scene), loss_of_nodes(&DialogView::new(scene, area), &nodes)];
+    // The table of the quorum is the answer only for one server.
+    if !scene.model.cluster.servers.iter().any(|row| nodes == [row.node.as_str()]) {
         sections.reverse();
     }
     sections.retain(|section| !section.is_empty());
@@ -38,28 +41,18 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     Popup::text(title, &lines).draw(scene, area, buf);
 }
 
-fn loss_of_nodes(view: &DialogView<'_>) -> Vec<Line> {
+fn loss_of_nodes(view: &DialogView<'_>, nodes: &[&str]) -> Vec<Line> {
     let model = view.model();
-    let nodes = target::nodes(model);
     // Services and locks are shown only in the present, because they must be read from an agent.
     if nodes.is_empty() || model.playhead.is_some() {
         return Vec::new();
     }
-    let nodes: Vec<&str> = nodes.iter().map(String::as_str).collect();
-    let mut lines = vec![vec![view.faint(t!("after a crash of {nodes}:", nodes = names(nodes.clone())))]];
-    let servers = model.cluster.servers.iter().filter(|row| nodes.contains(&row.node.as_str()));
-    if servers.count() > 1 && model.cluster.are_votes_known() {
-        let (after, _) = impact::crashing(&model.cluster.servers, &nodes);
-        let counts = t!("voters up: {up}, needed: {need}", up = after.up, need = after.need());
-        lines.extend(if after.is_met() {
-            view.marked(if after.is_at_risk() { Mark::Warning } else { Mark::Good }, &counts)
-        } else {
-            view.marked(Mark::Failed, &format!("{}: {counts}", t!("NO QUORUM")))
-        });
+    let mut effects = forecast::lines(model, &Change::loss_of(nodes.iter().copied()), NAMED_MAX);
+    if nodes.len() > 1 {
+        effects.insert(0, Crash::of(&model.cluster.servers, nodes).describe());
     }
-    let effects = forecast::lines(model, &Change::loss_of(nodes), NAMED_MAX);
-    lines.extend(effects.iter().flat_map(|(mark, text)| view.marked(*mark, text)));
-    lines
+    let heading = vec![view.faint(t!("after a crash of {nodes}:", nodes = names(nodes.iter().copied())))];
+    std::iter::once(heading).chain(effects.iter().flat_map(|(mark, text)| view.marked(*mark, text))).collect()
 }
 
 fn lines(scene: Scene<'_>) -> Vec<Vec<Piece<'static>>> {

@@ -150,6 +150,13 @@ fn dialog_and_overlay_ask_for_the_joint_effect() {
 }
 
 #[test]
+fn several_nodes_show_the_quorum_also_if_it_holds() {
+    let mut scenario = marked(&["db-1", "srv-2"]);
+    scenario.press("i");
+    assert_shows(&mut scenario, &["if these 2 nodes fail", "the quorum holds: voters up: "]);
+}
+
+#[test]
 fn marked_servers_show_their_joint_effect_on_the_quorum() {
     let mut scenario = marked(&["srv-1", "srv-2"]);
     scenario.press("i");

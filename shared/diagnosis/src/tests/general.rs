@@ -376,6 +376,25 @@ fn a_peculiarity_counts_if_only_some_instances_have_it() {
 }
 
 #[test]
+fn a_zone_is_named_with_the_quorum_and_the_services_that_depend_on_it() {
+    let plant = |zones: [&'static str; 3], healthy: &'static [&str]| {
+        move |it: &mut Cluster| {
+            for (name, zone) in ["srv-1", "srv-2", "srv-3"].into_iter().zip(zones) {
+                it.catalog().iter_mut().find(|node| node.name == name).expect("a server").zone = zone.into();
+            }
+            let healthy_nodes = healthy.iter().map(|node| node.to_string()).collect();
+            it.survey.services = Some([("api".into(), Instances { healthy_nodes, ..Instances::default() })].into());
+        }
+    };
+    let id = "single-zone";
+    check(id, plant(["a", "b", "c"], &["srv-1", "srv-2"]), &[]);
+    check(id, plant(["a", "b", "c"], &[]), &[]);
+    check(id, plant(["a", "", ""], &["srv-1", "srv-2"]), &[]);
+    check(id, plant(["a", "b", "c"], &["srv-2", "srv-2"]), &[(Advice, "zone b: it has all healthy instances of api")]);
+    check(id, plant(["a", "b", "b"], &["srv-2", "srv-3"]), &[(Advice, "2 of 3 voters; it has all healthy")]);
+}
+
+#[test]
 fn the_output_of_a_passing_check_may_tell_of_a_failure() {
     for output in
         [r#"{"status":"DOWN"}"#, "DISK CRITICAL - 1 % free", "sh: 1: curl: not found", "200 OK Output: Unhealthy"]

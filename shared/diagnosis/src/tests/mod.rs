@@ -117,6 +117,7 @@ fn healthy() -> Cluster {
         has_session: false,
         name: state.name.clone(),
         id: state.tags["id"].clone(),
+        zone: String::new(),
         is_external: false,
         is_of_agent: true,
         serf_health: Some(Health::Passing),

@@ -13,7 +13,7 @@ use std::ops::Range;
 use self::bound::{Comparison, TimeRange};
 pub use self::selector::{Selector, group_label, group_term};
 use self::syntax::{Condition, Operator, Token, Word};
-pub use self::syntax::{quote, with_term};
+pub use self::syntax::{first_term, quote, with_term};
 use self::text_test::TextTest;
 use crate::field::{Field, Kind, Row};
 use crate::shown;

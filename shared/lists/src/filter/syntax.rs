@@ -73,6 +73,13 @@ pub fn with_term(text: &str, term: &str) -> String {
     alternatives.map(narrowed).reduce(|one, other| format!("{one} or {other}")).unwrap_or_else(|| term.to_owned())
 }
 
+/// The first term of a filter, as typed. `None` if the filter has alternatives, since a row may then pass without it.
+pub fn first_term(text: &str) -> Option<&str> {
+    let tokens = tokens(text);
+    let Token::Word(first) = tokens.first()? else { return None };
+    tokens.iter().all(|token| matches!(token, Token::Word(_))).then_some(first.typed)
+}
+
 pub(super) fn tokens(text: &str) -> Vec<Token<'_>> {
     let mut tokens = Vec::new();
     let mut rest = text.trim_start();

@@ -112,6 +112,9 @@ pub(crate) fn services(nodes: &[Node]) -> BTreeMap<String, Instances> {
             let service = services.entry(instance.service.clone()).or_default();
             service.is_down = health == Health::Critical && (service.is_down || service.nodes.is_empty());
             service.nodes.push(node.name.clone());
+            if health != Health::Critical {
+                service.healthy_nodes.push(node.name.clone());
+            }
             for (peculiarity, _) in peculiarities.into_iter().filter(|(_, applies)| *applies) {
                 service.peculiar.entry(peculiarity).or_default().push(node.name.clone());
             }

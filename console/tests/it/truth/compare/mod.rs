@@ -9,6 +9,7 @@ mod pages;
 mod rows;
 mod statements;
 mod timeline;
+mod wait;
 
 use self::findings::{Findings, Kind};
 use self::rows::Pairing;
@@ -31,6 +32,7 @@ pub(super) fn compare(found: &mut Findings, truth: &Truth, seen: &Observations) 
     statements::compare(found, truth, seen);
     pages::compare(found, truth, seen.reader, &seen.pages);
     seen.impacts.iter().for_each(|it| impact::compare(found, truth, it));
+    seen.waits.iter().for_each(|it| wait::compare(found, truth, seen.reader, it));
 }
 
 fn listing(found: &mut Findings, truth: &Truth, seen: &Observations, rows: &[Row], Listing { view, table }: &Listing) {

@@ -8,6 +8,8 @@ pub(super) mod screen;
 mod table;
 pub(super) mod verb;
 
+use std::collections::BTreeMap;
+
 use crossterm::event::KeyCode;
 use rand::RngExt;
 use rand::rngs::SmallRng;
@@ -22,7 +24,7 @@ use super::details::Subject;
 use super::groups::GROUPINGS;
 use super::lists::{LISTS, List, Row, Surface, View};
 use super::model::{Time, Truth};
-use super::scenario::{CLIENTS, FULL_FOLDER, Reader};
+use super::scenario::{CLIENTS, FULL_FOLDER, Instance, Reader, Status};
 use super::site::{Program, Site, token_of_reader};
 
 /// The rows that the screen of events is given room for. The history has fewer.
@@ -45,6 +47,7 @@ pub(super) struct Observations {
     pub(super) overview: String,
     pub(super) statements: Vec<Statement>,
     pub(super) impacts: Vec<Impact>,
+    pub(super) waits: Vec<Wait>,
     pub(super) pages: Pages,
 }
 
@@ -106,11 +109,23 @@ pub(super) struct Statement {
 
 #[derive(Clone)]
 pub(super) struct Impact {
-    pub(super) node: String,
+    /// The nodes that were asked about, and those that the answer names.
+    pub(super) asked: Vec<String>,
+    pub(super) named: Vec<String>,
     pub(super) services: Table,
     pub(super) locks: Table,
-    /// The voters that are up after the node's crash.
+    /// The voters that are up after the crash of the nodes.
     pub(super) voters_up: Option<u64>,
+}
+
+/// One way to wait until all instances of a service pass.
+#[derive(Clone)]
+pub(super) struct Wait {
+    pub(super) service: String,
+    pub(super) flags: String,
+    /// Whether the answer needs the rows that ACLs hide.
+    pub(super) needs_all_rows: bool,
+    pub(super) in_the_way: Table,
 }
 
 /// How much a look reads.
@@ -154,6 +169,7 @@ impl Observer<'_> {
             browser.follow_links(self.rng, self.effort.links);
         }
         let impacts = self.impacts();
+        let waits = self.waits();
         Observations {
             program: self.site.program,
             reader: self.reader,
@@ -163,6 +179,7 @@ impl Observer<'_> {
             overview,
             statements,
             impacts,
+            waits,
             pages: browser.seen,
         }
     }
@@ -316,16 +333,51 @@ impl Observer<'_> {
         statements
     }
 
-    /// Asks about a server, a client, and two nodes without an agent.
+    /// Asks about a server, a client and two nodes without an agent; then about a rack with a client, and each rack.
     fn impacts(&mut self) -> Vec<Impact> {
-        let impact = |node: &str| {
+        let mut impacts = Vec::new();
+        for node in ["srv-1", CLIENTS[0], "rack 7", "full-disk"] {
             let output = self.verb(&["impact", node, "--json"]);
-            let json = output.json();
-            let [services, locks] =
-                ["Services", "Locks"].map(|it| output.with_rows(verb::rows(&json["ServiceImpact"][it])));
-            Impact { node: node.to_owned(), services, locks, voters_up: json["AfterCrash"]["VotersUp"].as_u64() }
-        };
-        ["srv-1", CLIENTS[0], "rack 7", "full-disk"].map(impact).into()
+            impacts.push(impact(vec![node.to_owned()], &output, &output.json()));
+        }
+        let mut racks: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+        for node in self.truth.nodes() {
+            if let Some(rack) = node.meta.get("rack") {
+                racks.entry(rack).or_default().push(node.name.clone());
+            }
+        }
+        let output = self.verb(&["impact", "--filter", &format!("meta.rack=r1 or node={}", CLIENTS[0]), "--json"]);
+        let nodes = racks.get("r1").into_iter().flatten().cloned().chain([CLIENTS[0].to_owned()]);
+        impacts.push(impact(nodes.collect(), &output, &output.json()));
+        let output = self.verb(&["impact", "--group", "meta.rack", "--json"]);
+        let groups = output.json();
+        impacts.extend(racks.into_values().enumerate().map(|(at, nodes)| impact(nodes, &output, &groups[at])));
+        impacts
+    }
+
+    /// Waits in three ways for a service whose instances all pass, and for one that has others.
+    fn waits(&mut self) -> Vec<Wait> {
+        let truth = self.truth;
+        let mut waits = Vec::new();
+        for is_ready in [true, false] {
+            let passes = |instances: &[&Instance]| instances.iter().all(|it| truth.status(it) == Status::Passing);
+            let fitting = truth.services().into_iter().filter(|(_, instances)| passes(instances) == is_ready);
+            let (service, instances) = fitting.choose(self.rng).expect("a service of each kind");
+            let of_service = format!("service=={}", filters::quoted(service));
+            let passing = format!("{of_service} status=passing");
+            let failing = format!("{of_service} status!=passing");
+            let count = instances.len().to_string();
+            for (flags, needs_all_rows) in [
+                (vec!["--filter", &passing, "--count", &count], false),
+                (vec!["--filter", &failing, "--count", "none"], true),
+                (vec!["--filter", &of_service, "--all", "status=passing", "--partial"], false),
+            ] {
+                let output = self.verb(&[&["wait", "instances", "--timeout", "2s", "--json"], &flags[..]].concat());
+                let in_the_way = output.with_rows(verb::rows(&output.json()["InTheWay"]));
+                waits.push(Wait { service: service.to_owned(), flags: flags.join(" "), needs_all_rows, in_the_way });
+            }
+        }
+        waits
     }
 
     fn get(&mut self, list: &str, filter: &str, flags: &[&str]) -> verb::Output {
@@ -348,6 +400,12 @@ impl Selection {
             Self::Text(text) => filters::quoted(text),
         }
     }
+}
+
+fn impact(asked: Vec<String>, output: &verb::Output, json: &Value) -> Impact {
+    let [services, locks] = ["Services", "Locks"].map(|it| output.with_rows(verb::rows(&json["ServiceImpact"][it])));
+    let named = json["Nodes"].as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect();
+    Impact { asked, named, services, locks, voters_up: json["AfterCrash"]["VotersUp"].as_u64() }
 }
 
 /// Reads a pane once the console has had the time to fetch its rows.

@@ -9,8 +9,10 @@ pub enum KeySet {
     Tab,
     /// Zoom of a pane.
     Zoom,
-    /// Operations on nodes, faults in demo nodes, impact.
+    /// Operations on nodes, and faults in demo nodes.
     Nodes,
+    /// The impact of losing nodes, which need no agent for that.
+    Impact,
     Maintenance,
     Timeline,
     /// Follow, freeze, level and kinds of the event log.

@@ -187,6 +187,11 @@ impl ObjectKind {
         all.filter(move |source| !optional.contains(source) || asked == Some(*source))
     }
 
+    /// Whether the rows come from the state that the servers replicate, and not from gossip, Raft or an agent's log.
+    pub fn is_replicated(&self) -> bool {
+        self.request.is_some() || self.sources.contains(&Source::Services)
+    }
+
     /// Whether the responses of this endpoint are the data of this kind.
     pub(crate) fn reads(&'static self, source: Source) -> bool {
         source == Source::List(self.id) || self.sources.contains(&source)

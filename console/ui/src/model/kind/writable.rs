@@ -35,6 +35,10 @@ impl ObjectKind {
 
     /// Whether this group of keys acts on the rows of this kind.
     pub(crate) fn has_keys(&self, keys: KeySet) -> bool {
-        if keys == KeySet::Objects { self.writable.is_some() } else { self.actions.contains(&keys) }
+        match keys {
+            KeySet::Objects => self.writable.is_some(),
+            KeySet::Impact => self.lists_nodes || self.actions.contains(&KeySet::Nodes),
+            _ => self.actions.contains(&keys),
+        }
     }
 }

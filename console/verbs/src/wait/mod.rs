@@ -1,4 +1,7 @@
-//! `console wait`: waits for a spare server, a leader or a healthy service, also while the agent restarts.
+//! `console wait`: waits for a spare server, a leader, a healthy service or the rows of a list, also while the agent
+//! restarts.
+
+mod rows;
 
 use std::time::Duration;
 
@@ -17,18 +20,23 @@ use shared_client::Client;
 use shared_cluster::quorum::{Quorum, Verdict};
 use shared_text::format::{self, clean};
 
+use self::rows::RowCondition;
+use crate::output::remark;
 use crate::status::Report;
 
 const PERIOD: Duration = Duration::from_millis(200);
+/// A wait shows no progress before this time, in which it connects.
+const QUIET_MS: u64 = 1_000;
 
 /// Whether a condition holds, and the state in words.
 type State = (bool, String);
 
-/// Waits for the conditions of the options. Exit codes: 0 when all conditions hold, 2 at the time-out. Fails if the
-/// token can never tell.
+/// Waits for the conditions of the options, and prints each new state on standard error. Exit codes: 0 when all
+/// conditions hold, 2 at the time-out. Fails if the token can never tell.
 pub fn report(target: &Target, options: &Options) -> Result<Report> {
-    if options.can_lose.is_none() && !options.leader && options.service.is_none() {
-        bail!("wait needs a condition: --can-lose N, --leader or --service NAME");
+    let mut rows = RowCondition::of(options)?;
+    if options.can_lose.is_none() && !options.leader && options.service.is_none() && rows.is_none() {
+        bail!("wait needs a condition: a list such as instances, --can-lose N, --leader or --service NAME");
     }
     if options.service.as_deref().map_or(options.instances.is_some(), str::is_empty) {
         bail!("--service needs the name of a service");
@@ -37,9 +45,15 @@ pub fn report(target: &Target, options: &Options) -> Result<Report> {
     let deadline = clock::after(options.timeout());
     let clients = target.agents.iter().map(Client::new).collect::<Result<Vec<_>, _>>()?;
     let mut observer = Observer::unconnected(target)?;
+    let mut pause = PERIOD;
+    let mut shown = String::new();
     loop {
-        observer.follow_until(clock::after(PERIOD), |_| false);
+        observer.follow_until(clock::after(pause).min(deadline).max(clock::after(PERIOD)), |_| false);
         let mut states = Vec::new();
+        if let Some(rows) = &mut rows {
+            states.push(rows.read(target, &observer)?);
+            pause = rows.pause().max(PERIOD);
+        }
         if options.leader || options.can_lose.is_some() {
             states.push(confirmed_servers(&mut observer, options.can_lose)?);
         }
@@ -54,18 +68,43 @@ pub fn report(target: &Target, options: &Options) -> Result<Report> {
         }
         let now = clock::now();
         let holds = states.iter().all(|(holds, _)| *holds);
+        let state = states.into_iter().map(|(_, text)| text).collect::<Vec<_>>().join("; ");
+        let waited_ms = now.micros_since(began) / 1_000;
         if holds || now >= deadline {
-            let state = states.into_iter().map(|(_, text)| text).collect::<Vec<_>>().join("; ");
-            let waited_ms = now.micros_since(began) / 1_000;
-            let text = if options.json {
-                format!("{:#}\n", json!({ "Met": holds, "State": state, "WaitedMs": waited_ms }))
-            } else if holds {
-                format!("{}\n", clean(&state))
-            } else {
-                format!("timed out after {}: {}\n", format::millis(waited_ms), clean(&state))
-            };
+            let text = outcome(holds, &state, waited_ms, rows, options.json)?;
             return Ok(Report { text, code: if holds { 0 } else { 2 } });
         }
+        if state != shown && waited_ms >= QUIET_MS {
+            remark(&format!("after {}: {}", format::millis(waited_ms), clean(&state)));
+            shown = state;
+        }
+    }
+}
+
+fn outcome(holds: bool, state: &str, waited_ms: u64, rows: Option<RowCondition>, is_json: bool) -> Result<String> {
+    if is_json {
+        let mut fields = json!({ "Met": holds, "State": state, "WaitedMs": waited_ms });
+        if let Some(rows) = rows {
+            rows.add_json(&mut fields)?;
+        }
+        return Ok(format!("{fields:#}\n"));
+    }
+    if holds {
+        return Ok(format!("{}\n", clean(state)));
+    }
+    let in_the_way = rows.map(RowCondition::into_text).transpose()?.unwrap_or_default();
+    Ok(format!("timed out after {}: {}\n{in_the_way}", format::millis(waited_ms), clean(state)))
+}
+
+/// Describes why no agent is connected, if none is. Fails if the token is invalid.
+fn disconnection(model: &Model) -> Result<Option<String>> {
+    if model.cluster.is_live() {
+        return Ok(None);
+    }
+    match model.cluster.agent().map(|agent| (&agent.address, &agent.connection)) {
+        Some((address, ConnectionState::Lost { error, .. })) if error.is_token_invalid() => bail!("{address} {error}"),
+        Some((address, ConnectionState::Lost { error, .. })) => Ok(Some(format!("{address} {error}"))),
+        _ => Ok(Some("no agent has answered".to_owned())),
     }
 }
 
@@ -85,14 +124,8 @@ fn confirmed_servers(observer: &mut Observer, can_lose: Option<usize>) -> Result
 }
 
 fn servers(model: &Model, can_lose: Option<usize>) -> Result<State> {
-    if !model.cluster.is_live() {
-        return match model.cluster.agent().map(|agent| (&agent.address, &agent.connection)) {
-            Some((address, ConnectionState::Lost { error, .. })) if error.is_token_invalid() => {
-                bail!("{address} {error}")
-            }
-            Some((address, ConnectionState::Lost { error, .. })) => Ok((false, format!("{address} {error}"))),
-            _ => Ok((false, "no agent has answered".to_owned())),
-        };
+    if let Some(cause) = disconnection(model)? {
+        return Ok((false, cause));
     }
     let verdict = model.cluster.verdict();
     let is_led = model.cluster.raft.has_leader() && verdict != Verdict::Waiting;
