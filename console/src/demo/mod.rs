@@ -10,6 +10,7 @@ mod keys;
 #[cfg(target_os = "linux")]
 mod partition;
 mod ports;
+mod rollout;
 mod services;
 
 use std::ffi::OsString;
@@ -212,6 +213,10 @@ impl Demo {
             // this server at once, the demo has no keys.
             std::thread::Builder::new().spawn(|| keys::write(address)).wrap_err("start a thread")?;
         }
+        let of_first = all.iter().take(usize::from(SERVERS + CLIENTS));
+        let agents: Vec<String> = of_first.map(|ports| ports.http().to_string()).collect();
+        let roll_out = move || rollout::run(&agents, health_endpoint);
+        std::thread::Builder::new().spawn(roll_out).wrap_err("start a thread")?;
         Ok(demo)
     }
 
@@ -235,12 +240,10 @@ impl Demo {
         arguments.push("-retry-interval=1s".to_owned());
         let others = servers.iter().filter(|other| **other != ports);
         arguments.extend(others.map(|other| format!("-retry-join={}:{}", other.address, other.serf_lan)));
-        if let Some(services) = services::of_node(name, self.health_endpoint) {
-            let file = self.directory.join(format!("{stem}.json"));
-            shared_files::write(&file, Access::Owner, IfExists::Replace, services)
-                .wrap_err_with(|| format!("write {}", file.display()))?;
-            arguments.push(format!("-config-file={}", file.display()));
-        }
+        let file = self.directory.join(format!("{stem}.json"));
+        shared_files::write(&file, Access::Owner, IfExists::Replace, services::of_node(name, self.health_endpoint))
+            .wrap_err_with(|| format!("write {}", file.display()))?;
+        arguments.push(format!("-config-file={}", file.display()));
         let log = self.directory.join(format!("{stem}.log"));
         let process = spawn(name, &arguments, &log, &self.directory)?;
         let name = name.to_owned();

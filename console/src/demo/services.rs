@@ -21,8 +21,8 @@ pub(super) fn set_canary_failing(is_failing: bool) {
     IS_CANARY_FAILING.store(is_failing, Ordering::Relaxed);
 }
 
-/// The configuration file of a node that has services.
-pub(super) fn of_node(node: &str, endpoint: SocketAddr) -> Option<String> {
+/// The configuration file of a node: its zone and its services.
+pub(super) fn of_node(node: &str, endpoint: SocketAddr) -> String {
     let service = |name: &str, port: u16, tags: &[&str], team: &str, version: &str, mut check: Value| {
         // A check would be critical until its first result.
         check["status"] = json!("passing");
@@ -47,16 +47,21 @@ pub(super) fn of_node(node: &str, endpoint: SocketAddr) -> Option<String> {
             service("redis", 6379, &["primary"], "platform", "7.2.4", script("ping", "PONG")),
             service("search-api", 9200, &["internal"], "storefront", "5.3.2", http("search")),
         ],
-        _ => return None,
+        _ => Vec::new(),
+    };
+    let zone = match node {
+        "srv-1" | DRAINED_NODE => "euw1-a",
+        "srv-2" | CANARY_NODE => "euw1-b",
+        _ => "euw1-c",
     };
     let configuration = json!({
         "services": services,
-        "node_meta": {"zone": if node == DRAINED_NODE { "euw1-a" } else { "euw1-b" }},
+        "node_meta": {"zone": zone},
         "enable_script_checks": true,
         // The default of 5 min would delay the output of checks on the screen.
         "check_update_interval": "1s",
     });
-    Some(configuration.to_string())
+    configuration.to_string()
 }
 
 /// Answers on loopback until the process ends, and returns the address.

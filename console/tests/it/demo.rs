@@ -122,7 +122,7 @@ fn guide_leads_through_three_failures_and_a_drain_by_its_own_keys() {
     console.wait_for_text("its own agent answers");
     console.wait_for_text("payments-api has no other healthy instance");
     console.press("\x1b");
-    console.wait_for_text("Done: all three servers are back");
+    console.wait_for_text("Done. Next: # groups");
 }
 
 /// Whether the screen shows a leader of at least this term, as in `leads term 2`.
@@ -219,7 +219,8 @@ fn demo_services_are_healthy_and_maintenance_is_toggled() {
     console.wait_for_text("3 of 3 voters up");
     let directory = directory(&console);
     console.press("4");
-    for row in ["● web", "● files", "● redis", "● batch", "● payments-api", "● search-api"] {
+    for row in ["● web", "● files", "● redis", "● batch", "● payments-api", "● search-api", "● checkout"]
+    {
         console.wait_for_text(row);
     }
     console.press("/files\r");

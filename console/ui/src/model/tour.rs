@@ -104,7 +104,7 @@ impl Tour {
             Self::AwaitReconnection | Self::LoseQuorum | Self::RestoreQuorum => 3,
             Self::AwaitFailure | Self::Drain | Self::ReadEffect => 4,
             Self::Finished(at) => {
-                let text = t!("Done: all three servers are back. : finds every command, q ends the demo");
+                let text = t!("Done. Next: # groups :instances by meta.version, or members by zone; q quits");
                 return (model.cluster.now.micros_since(*at) < FAREWELL_US).then(|| text.to_owned());
             }
         };

@@ -134,7 +134,7 @@ fn each_key_hits_the_named_node_and_each_step_waits_for_its_event() {
     demo.press("B", "srv-3");
     demo.shows("Try 3 of 4: waiting for three servers");
     demo.report(2, MemberStatus::Alive);
-    demo.shows("Done: all three servers are back");
+    demo.shows("Done. Next: # groups");
     demo.scenario.tick(130_000);
     assert_hides(&mut demo.scenario, &["Done:"]);
 }
