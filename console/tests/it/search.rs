@@ -140,7 +140,9 @@ fn a_deletion_names_the_dependents_that_stay_and_the_mere_mentions() {
 fn built_in_objects_running_agents_and_the_token_in_use_are_left_out() {
     simulate!();
     let mut operator = operator(AgentKind::Quorate);
-    for (text, reason) in [("srv-1", "has a running agent"), ("management", "is built in")] {
+    for (text, reason) in
+        [("srv-1", "has a running agent"), ("management", "is built in"), ("token", "the token in use")]
+    {
         operator.agent.put(&format!("kv/{text}"), "1");
         operator.run(&format!("search {text}"));
         operator.press("* X");

@@ -93,7 +93,11 @@ pub(crate) async fn deregister_instance(
         let services: Value = own.get("/v1/agent/services").within(TIME_LIMIT).json().await?;
         if services.get(id).is_some() {
             if let Some(index) = index {
-                read_unchanged(client, INSTANCE, instance, index).await?;
+                // An instance that only the catalog has lost is not gone, since its agent still has it.
+                read_unchanged(client, INSTANCE, instance, index).await.map_err(|error| match error {
+                    WriteError::Gone(object) => WriteError::Changed(object),
+                    error => error,
+                })?;
             }
             own.put(&format!("/v1/agent/service/deregister/{id}")).send().await?;
             return Ok(Registry::Agent);

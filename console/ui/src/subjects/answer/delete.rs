@@ -1,7 +1,5 @@
 //! Deletes the marked or selected rows of a search as one plan.
 
-use std::collections::BTreeSet;
-
 use console_plan::document::{ObjectType, node_and_id};
 use console_plan::object::Kind;
 use shared_i18n::t;
@@ -41,10 +39,9 @@ fn open(model: &Model) -> Result<Opening, Refusal> {
         return Err(refusals.into_iter().next().unwrap_or(Refusal::NothingFound));
     }
     let instances = targets.iter().filter(|found| found.name.kind == Kind::ById(ObjectType::Instance));
-    let nodes: BTreeSet<String> = instances.map(|found| node_and_id(&found.name.text).0).collect();
+    let nodes: Vec<String> = instances.map(|found| node_and_id(&found.name.text).0).collect();
     let agents = deregister::running_agents(model, nodes.iter().map(String::as_str));
-    let mut left_out: Vec<String> = refusals.iter().map(Refusal::to_string).collect();
-    left_out.dedup();
+    let left_out = refusals.iter().map(Refusal::to_string).collect();
     Ok(ChangeKeys::of_found(&model.cluster.private.inquiry.text, targets, agents, left_out).into())
 }
 

@@ -7,6 +7,7 @@ use shared_i18n::t;
 use shared_text::format;
 
 use super::kind::ANSWER;
+use crate::messages::answer::Subject;
 use crate::model::Model;
 use crate::model::scene::Scene;
 use crate::panes::{list, placeholder};
@@ -41,7 +42,8 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     title.extend(list::order(scene, &ANSWER));
     let time = inquiry.answer.iter().map(|(at, _)| format::clock(*at, model.setup.utc_offset_s));
     let note = time.map(|time| piece(t!("read at {time}", time), theme.part(Part::Faint))).collect();
-    let hint = t!("r asks again  esc returns");
+    let is_search = inquiry.rows().first().is_some_and(|row| matches!(row.subject, Subject::Found(_)));
+    let hint = if is_search { t!("m marks  * marks all  r asks again") } else { t!("r asks again  esc returns") };
     let inner = Panel { title, note, hint, focused: scene.focused(&ANSWER) }.draw(theme, area, buf);
     if inquiry.answer.is_none() {
         let text = match model.playhead {

@@ -1,6 +1,7 @@
 //! Deletes, copies, moves, imports or restores keys, or undoes that; also deletes the rows of a search. The dialog
 //! unlocks when its plan has arrived.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use console_plan::object::has_plain_path;
@@ -67,7 +68,7 @@ pub struct ChangeKeys {
     /// The running agents that own the instances to delete.
     agents: Vec<OwnAgent>,
     /// The reasons why marked rows are not part of the intent.
-    left_out: Vec<String>,
+    left_out: BTreeSet<String>,
 }
 
 /// The part of the intent that the dialog asks for.
@@ -126,10 +127,10 @@ fn restore(model: &Model, task: Task) -> Result<Opening, Refusal> {
 
 impl ChangeKeys {
     fn new(task: Task, subject: impl Into<String>, input: Input) -> Self {
-        Self { task, subject: subject.into(), input, proposal: None, agents: Vec::new(), left_out: Vec::new() }
+        Self { task, subject: subject.into(), input, proposal: None, agents: Vec::new(), left_out: BTreeSet::new() }
     }
 
-    pub(crate) fn of_found(search: &str, found: Vec<Found>, agents: Vec<OwnAgent>, left_out: Vec<String>) -> Self {
+    pub(crate) fn of_found(search: &str, found: Vec<Found>, agents: Vec<OwnAgent>, left_out: BTreeSet<String>) -> Self {
         let input = Input::Nothing(Intent::DeleteFound(Arc::new(found)));
         Self { agents, left_out, ..Self::new(Task::DeleteFound, search, input) }
     }
