@@ -127,19 +127,26 @@ def denied_probes(trial: Trial) -> None:
     token = f"narrow-{trial.number}"
     cluster.ask("acl/policy", body={"Name": token, "Rules": grant("read", "agent", "node", "service")})
     cluster.ask("acl/token", body={"SecretID": secret(token), "Policies": [{"Name": token}]})
+
+    def refused() -> set[str]:
+        done = cluster.use("denied", "--json", at=trial.at, token=token)
+        expect(done.returncode != 1, "it fails", done)
+        rows = json.loads(done.stdout)["rows"]
+        return {f"{it['token']} {it['lacks']} {it['request'].split(' ago: ')[-1]}" for it in rows}
+
+    # Earlier drills have left their refusals.
+    earlier = refused()
     with trial.screen(trial.at, token) as screen:
         screen.shows("QUORUM")
         cluster.use("doctor", at=trial.at, token=token, seconds=60)
         for key in "350":
             screen.press(key)
             screen.watch(1)
-        listed = cluster.use("denied", at=trial.at, token=token)
-    expect(listed.returncode != 1, "it fails", listed)
-    expect(not re.search(r"GET /v1/|RPC (ACL|Operator)\.", listed.stdout), "it lists the console's probes", listed)
+        probes = {it for it in refused() - earlier if re.search(r"GET /v1/|RPC (ACL|Operator)\.", it)}
+    expect(not probes, f"it lists the console's probes: {probes}")
     if trial.is_ours:
         cluster.run(CLIENT, "curl", "-X", "PUT", "-H", f"X-Consul-Token: {secret(token)}", "127.0.0.1:8500/v1/kv/app")
-        listed = cluster.use("denied", at=trial.at, token=token)
-        expect("PUT /v1/kv/app" in listed.stdout, "a program's refusal is missing", listed)
+        expect(any("PUT /v1/kv/app" in it for it in refused()), "a program's refusal is missing")
 
 
 def no_client_certificate(trial: Trial) -> None:
