@@ -1,6 +1,8 @@
 """Drills of `ssh://` with the settings that people have in their ssh_config."""
 
 import contextlib
+import os
+import signal
 import sys
 from collections.abc import Iterator
 
@@ -14,9 +16,10 @@ HOST = "n1"
 USERS_PORT = 15432
 CODE = "enter this code: 4711"
 
-# A ProxyCommand that asks for a second factor, and connects 12 seconds later.
+# A ProxyCommand that asks for a second factor, and connects 12 seconds later. It writes its process ID to a file.
 SLOW_PROXY = f"""
-import os, socket, sys, threading, time
+import os, pathlib, socket, sys, threading, time
+pathlib.Path(sys.argv[2]).write_text(str(os.getpid()))
 print({CODE!r}, file=sys.stderr, flush=True)
 time.sleep(12)
 host = socket.create_connection((sys.argv[1], 22))
@@ -62,9 +65,15 @@ def sessions(trial: Trial) -> set[str]:
 def ssh_slow_proxy(trial: Trial) -> None:
     proxy = trial.cluster.directory / "slow_proxy.py"
     proxy.write_text(SLOW_PROXY)
-    with configured(trial, f"ProxyCommand {sys.executable} {proxy} %h"), trial.screen(trial.at) as screen:
+    pid_file = proxy.with_suffix(".pid")
+    with configured(trial, f"ProxyCommand {sys.executable} {proxy} %h {pid_file}"), trial.screen(trial.at) as screen:
         screen.shows(CODE)
         screen.shows("QUORUM OK", 60)
+        os.kill(int(pid_file.read_text()), signal.SIGKILL)
+        ended = screen.shows(r"DISCONNECTED.*")[0]
+        expect(CODE not in ended or "no login yet" in ended, "the old code is given as the cause of the loss")
+        screen.shows(f"no login yet: {CODE}")
+        screen.shows("● live", 60)
 
 
 def ssh_cleared_and_forked(trial: Trial) -> None:

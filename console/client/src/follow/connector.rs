@@ -17,7 +17,8 @@ use super::detect::{self, DetectedAgent};
 use super::event_stream::{self, StreamPosition};
 use super::{observer, past_events, poll};
 use crate::base::backoff::{self, Backoff};
-use crate::base::request_error::explain_denial;
+use crate::base::request_error::{classify, explain_denial};
+use crate::base::settings::REQUEST_TIMEOUT;
 use crate::reach::access_path::AccessPath;
 
 /// A connection that lasted this long resets the backoff.
@@ -149,6 +150,8 @@ impl Connector {
     async fn detect(&mut self) -> Result<DetectedAgent, ConnectionError> {
         let level = *self.log_level.borrow_and_update();
         let client = self.begin_connection();
+        // A request would only time out, without the message of an `ssh` that waits for a second factor.
+        client.wait_for_login(REQUEST_TIMEOUT).await.map_err(|error| classify(&error))?;
         let (found, agent) = tokio::join!(
             AccessPath::find(&client, &self.balanced_nodes),
             detect::detect(&self.session, &self.position, level)

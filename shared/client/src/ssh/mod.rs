@@ -131,21 +131,22 @@ impl Tunnel {
         let not_run = |error| Failure::Ssh(format!("cannot run ssh: {error}"));
         let began = Instant::now();
         self.session().start_if_due(prompts).map_err(not_run)?;
-        let log = self.files.log();
         let mut shown_bytes = 0;
         loop {
             let status = self.session().advance().map_err(not_run)?;
             if prompts == Prompts::Allowed {
-                shown_bytes += log.copy_since(shown_bytes, &mut io::stderr()).unwrap_or(0);
+                shown_bytes += self.files.log().copy_since(shown_bytes, &mut io::stderr()).unwrap_or(0);
             }
             match status {
                 Status::Open => return Ok(()),
                 Status::Ended => {
-                    return Err(Failure::Ssh(log.cause_since(0).unwrap_or_else(|| "the session has ended".to_owned())));
+                    return Err(Failure::Ssh(
+                        self.session().cause().unwrap_or_else(|| "the session has ended".to_owned()),
+                    ));
                 }
                 Status::Opening if began.elapsed() >= limit => {
                     let waiting = |line| Failure::Ssh(format!("no login yet: {line}"));
-                    return Err(log.cause_since(0).map_or(Failure::TimedOut, waiting));
+                    return Err(self.session().cause().map_or(Failure::TimedOut, waiting));
                 }
                 Status::Opening => sleep(POLL_PERIOD).await,
             }

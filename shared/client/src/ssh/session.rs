@@ -96,6 +96,8 @@ pub(super) struct Session {
     step: Step,
     /// The start of the latest process.
     started: Option<Instant>,
+    /// The length of the log when the tunnel opened. Earlier lines, such as a banner, do not explain its end.
+    login_bytes: u64,
 }
 
 impl Session {
@@ -111,7 +113,14 @@ impl Session {
         // The watchdog gets its own process group, so that a signal from the terminal does not end it before it has
         // cleaned up.
         let watchdog = command.process_group(0).spawn()?;
-        Ok(Self { destination, files: Files(directory.keep()), watchdog, step: Step::Ended, started: None })
+        Ok(Self {
+            destination,
+            files: Files(directory.keep()),
+            watchdog,
+            step: Step::Ended,
+            started: None,
+            login_bytes: 0,
+        })
     }
 
     #[cfg(not(unix))]
@@ -121,6 +130,11 @@ impl Session {
 
     pub(super) fn files(&self) -> &Files {
         &self.files
+    }
+
+    /// The message of `ssh` that explains why the tunnel is not open.
+    pub(super) fn cause(&self) -> Option<String> {
+        self.files.log().cause_since(self.login_bytes)
     }
 
     /// Begins a login, unless `ssh` runs or has just failed.
@@ -133,6 +147,7 @@ impl Session {
         let _ = fs::remove_file(self.files.socket());
         let _ = fs::remove_file(self.files.control_socket());
         self.files.log().clear()?;
+        self.login_bytes = 0;
         // Without `-N`, `ForkAfterAuthentication` is an error.
         let mut command = self.to_host(&["-G", "-N"], prompts)?;
         command.stdout(shared_files::create(&self.files.options(), Access::Owner, IfExists::Truncate)?);
@@ -180,6 +195,7 @@ impl Session {
                 } else if request.has_succeeded()? {
                     // The control socket would give the user's other programs a shell on the host.
                     fs::remove_file(self.files.control_socket())?;
+                    self.login_bytes = self.files.log().end();
                     Step::Open(master)
                 } else {
                     Step::Ended
