@@ -33,7 +33,7 @@ body:
         The file has the quorum, the servers, the doctor's findings, and the elections and events of the last hour; `--since 2d` goes further back.
 
         **Read the file before you attach it.**
-        It names your datacenter, nodes, addresses, services and checks, and can quote log lines, the output of checks, and the names of keys and tokens.
+        It names your datacenter, nodes, addresses, services, checks, keys and tokens, and can quote log lines, the output of checks, the metadata of services and the rules of policies.
         Tokens, passwords and encryption keys become `<hidden>`, but an unlabelled secret in a check's output is not recognised.
   - type: textarea
     id: logs

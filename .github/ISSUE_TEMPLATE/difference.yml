@@ -36,5 +36,5 @@ body:
         If the difference depends on the state of the cluster, run `console report`, and attach the HTML file that it writes.
 
         **Read the file before you attach it.**
-        It names your datacenter, nodes, addresses, services and checks, and can quote log lines, the output of checks, and the names of keys and tokens.
+        It names your datacenter, nodes, addresses, services, checks, keys and tokens, and can quote log lines, the output of checks, the metadata of services and the rules of policies.
         Tokens, passwords and encryption keys become `<hidden>`, but an unlabelled secret in a check's output is not recognised.

@@ -340,7 +340,7 @@ pub const FLAGS: &[Flag] = &[
         Ok(())
     })
     .only(&["backup"]),
-    flag("since", "AGE", "report: begin this long ago, such as 30m or 2d  [1h]", |options, value| {
+    flag("since", "AGE", "report: begin this long ago, such as 30m or 2d  [1h; 1d with --filter]", |options, value| {
         options.since = Some(parse_duration(value)?);
         Ok(())
     })

@@ -105,7 +105,8 @@ fn each_change_of_status_and_each_write_has_a_row_in_events_and_the_report() {
     }
     for verb in [&["events"][..], &["changes"], &["report", "-"]] {
         let (_, text) = agent.run(verb);
-        assert_eq!(text.matches("app/db").count(), 3, "{text}");
+        let rows = text.split("<tr>").flat_map(str::lines);
+        assert_eq!(rows.filter(|row| row.contains("app/db")).count(), 3, "{text}");
     }
 }
 
@@ -124,7 +125,7 @@ fn a_deletion_says_whether_the_history_is_on() {
     confirm(&console, "Delete  y", "y");
     console.wait_for_text("deleted: 1");
     console.wait_for_text("The history is off: ctrl-t turns it on.");
-    eventually("the folder is gone", || console.contents().matches("a/").count() == 1);
+    eventually("the folder is gone", || !console.contents().contains("a/"));
     console.press("jX");
     console.wait_for_text("The history is on");
 }

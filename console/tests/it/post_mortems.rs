@@ -79,6 +79,11 @@ fn events_and_the_report_have_the_differences_that_the_token_may_read() {
     assert!(text.contains("Description + write") && !text.contains("Meta.version"), "{text}");
     let changes = changes_for(&agent, "nodes", r#"node_prefix "" { policy = "read" }"#);
     assert!(changes.contains("far") && !changes.contains("Difference"), "{changes}");
+
+    let renamed = json!({"Node": "far", "Address": "192.0.2.1", "Service": {"ID": "web", "Service": "shop"}});
+    agent.put("catalog/register", &renamed.to_string());
+    let changes = changes_for(&agent, "shop", r#"node "far" { policy = "read" } service "shop" { policy = "read" }"#);
+    assert!(changes.contains("shop") && !changes.contains("Difference"), "{changes}");
 }
 
 #[test]

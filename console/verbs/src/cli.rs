@@ -325,7 +325,8 @@ const VERBS: &[Verb] = &[
         group: Group::Files,
         arguments: "[FILE]",
         help: "write timeline, elections, findings and events as HTML\n\
-               --filter selects the events, as in 16:15-16:20. They name keys and ACLs, but have no values.\n\
+               --filter selects the events, as in 16:15-16:20.\n\
+               Events name keys, and quote the changed fields of services, policies and roles.\n\
                An existing file is not overwritten; - is standard output.",
         flags: &["addr", "recording", "filter"],
         run: Run::Function(|options| {

@@ -12,8 +12,8 @@ use console_doctor::{Examination, examine};
 use console_recording::{Recording, Redactor};
 use console_ui::cluster::event_log::{Entry, Kind, Topic, difference};
 use console_ui::model::Model;
-use console_ui::subjects::changes::notes::notes;
 use console_ui::subjects::events::kind::EVENTS;
+use console_ui::subjects::events::markdown::remarks;
 use console_ui::table::filter::Filter;
 use console_ui::update::past;
 use maud::{DOCTYPE, Html, html};
@@ -33,6 +33,8 @@ use crate::status::{self, Report};
 use crate::tables::{check_fields, parse_filter, set_filter};
 
 const SINCE_DEFAULT: Duration = Duration::from_secs(3_600);
+/// The period with a filter, which may name any time of the day.
+const SINCE_FILTERED: Duration = Duration::from_hours(24);
 const STYLE: &str = include_str!("report.css");
 
 /// Writes a new file; `-` is standard output.
@@ -42,7 +44,8 @@ pub fn write(target: &Target, recordings: &[PathBuf], options: &Options) -> Resu
     }
     let filter = options.filter.as_deref().map(|text| parse_filter("--filter", text)).transpose()?.unwrap_or_default();
     let Examination { findings, mut model, .. } = examine(target, recordings)?;
-    let since_us = u64::try_from(options.since.unwrap_or(SINCE_DEFAULT).as_micros()).unwrap_or(u64::MAX);
+    let since = options.since.unwrap_or(if options.filter.is_some() { SINCE_FILTERED } else { SINCE_DEFAULT });
+    let since_us = u64::try_from(since.as_micros()).unwrap_or(u64::MAX);
     let start = WallTime::from_micros(model.cluster.now.micros().saturating_sub_unsigned(since_us).max(0));
     let recorded = recordings.iter().find_map(|path| Recording::open(path).ok()?.model_since(start).ok());
     let recorded = recorded
@@ -86,11 +89,10 @@ impl Events {
             Err(error) => (examined.clone(), Some(format!("{error:#}"))),
         };
         recorded.iter().for_each(|recorded| past::add_recorded_events(&mut model, &recorded.cluster));
-        let mut remarks = notes(&model);
-        remarks.extend(failure.map(|why| format!("Past events are missing: {why}.")));
-        remarks.extend((!filter.text.is_empty()).then(|| format!("Filter: {}", filter.text)));
         set_filter(&mut model, &EVENTS, "--filter", filter)?;
         check_fields(&model, &EVENTS)?;
+        let mut remarks = remarks(&model, 0);
+        remarks.extend(failure.map(|why| format!("Past events are missing: {why}.")));
         Ok(Self { model, remarks })
     }
 

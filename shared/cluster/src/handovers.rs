@@ -10,7 +10,7 @@ use shared_time::WallTime;
 use crate::flapping::is_flapping;
 
 const FLAPPING_SPAN_US: i64 = 600_000_000;
-/// A lock that its holders release is busy from this many handovers in ten minutes.
+/// A lock is busy from this many handovers in ten minutes.
 const BUSY_HANDOVERS_MIN: u64 = 10;
 
 /// The histories of locks, by key.
@@ -28,15 +28,16 @@ pub struct LockStep {
     handovers: u64,
     /// The earliest time of those handovers.
     first_at: WallTime,
-    /// Whether the previous holder has released the lock.
-    follows_release: bool,
+    /// The action of the step before.
+    previous: Option<LockAction>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Handovers {
     pub count: u64,
-    /// The handovers before which the holder is not known to have released the lock.
-    pub unreleased: u64,
+    /// The handovers after a holder has lost the lock, and after one has released it. Of the others, neither is known.
+    lost: u64,
+    released: u64,
 }
 
 /// Collects the changes of locks. They must come oldest first.
@@ -48,10 +49,10 @@ pub fn histories<'a>(changes: impl IntoIterator<Item = &'a Change>) -> LockHisto
         let previous = steps.last().map(|step| &step.lock);
         let is_other_holder = previous.is_some_and(|it| it.session_id.is_empty() || it.session_id != lock.session_id);
         let acquisitions = if lock.action == LockAction::Acquired { change.count } else { 0 };
-        let follows_release = previous.is_some_and(|it| it.action == LockAction::Released);
+        let previous = previous.map(|it| it.action);
         let handovers = acquisitions.saturating_sub(u64::from(!is_other_holder));
         let lock = Arc::clone(lock);
-        steps.push(LockStep { at: change.time, lock, handovers, first_at: change.first_time, follows_release });
+        steps.push(LockStep { at: change.time, lock, handovers, first_at: change.first_time, previous });
     }
     histories
 }
@@ -72,7 +73,11 @@ impl LockHistory {
         for step in self.0.iter().rev().take_while(|step| step.at >= start) {
             let count = if step.first_at >= start { step.handovers } else { step.handovers.min(1) };
             total.count += count;
-            total.unreleased += if step.follows_release { 0 } else { count };
+            match step.previous {
+                Some(LockAction::Released) => total.released += count,
+                Some(LockAction::Acquired | LockAction::Ended) | None => {}
+                Some(_) => total.lost += count,
+            }
         }
         total
     }
@@ -85,9 +90,10 @@ impl LockHistory {
 }
 
 impl Handovers {
-    /// Whether holders keep losing the lock.
+    /// Whether holders keep losing the lock, or it is busy and they are not known to release it.
     pub fn is_flapping(self) -> bool {
-        is_flapping(usize::try_from(self.unreleased).unwrap_or(usize::MAX))
+        is_flapping(usize::try_from(self.lost).unwrap_or(usize::MAX))
+            || self.count - self.released >= BUSY_HANDOVERS_MIN
     }
 
     /// Whether the lock changes hands often, as that of short jobs does by design.

@@ -233,7 +233,8 @@ impl WriteTxn<'_> {
         row.services.insert(Arc::clone(&id), Arc::clone(&record));
         self.catalog.addresses.move_service(node, &id, old_ip, record.ip());
         self.record_service(&record, action);
-        if let Some(old) = &old {
+        // A token that may read the new name need not be allowed to read the old service.
+        if let Some(old) = old.as_ref().filter(|old| old.fields.name == record.fields.name) {
             let [before, after] = [&old.fields, &record.fields].map(NodeService::from);
             self.changes.describe_update(difference(&before, &after));
         }

@@ -66,7 +66,8 @@ impl Changes {
         let recent = &mut report.recent;
         recent.since = recent.since.max(start);
         recent.dropped_until = recent.dropped_until.max(self.log.dropped_until()).filter(|until| *until > start);
-        recent.locks_since = recent.locks_since.map(|since| since.max(recent.dropped_until.unwrap_or(start)));
+        let locks_start = self.log.locks_dropped_until().map_or(start, |until| until.max(start));
+        recent.locks_since = recent.locks_since.map(|since| since.max(locks_start));
         self.coverage = Some(report);
         self.rows.iter().filter(move |change| reported.contains(&change.key())).take(count)
     }

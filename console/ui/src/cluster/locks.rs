@@ -6,8 +6,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::Cluster;
-use crate::messages::KindId;
 use crate::messages::list_response::ListResponse;
+use crate::messages::{CatalogPurpose, KindId};
 
 /// A key without its value.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -24,7 +24,12 @@ pub(crate) struct Lock {
 }
 
 /// Renews the rows of free locks. A lock that flaps is free for much of the time, and must not vanish then.
+///
+/// A verb lists only held locks, so that a script can wait for a holder, or for none.
 pub(crate) fn list_free(cluster: &mut Cluster) {
+    if cluster.catalog_watch.purpose != CatalogPurpose::Display {
+        return;
+    }
     let Some(response) = &cluster.resources.0[&KindId::Locks].response else { return };
     let held = response.rows::<Lock>().iter().filter(|lock| !lock.session.is_empty());
     let held_keys: HashSet<&str> = held.clone().map(|lock| lock.key.as_str()).collect();

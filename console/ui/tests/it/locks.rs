@@ -44,7 +44,7 @@ fn open_locks(scenario: &mut Scenario, holder: &str) {
     scenario.press("enter");
     let session = json!({"ID": format!("id-{holder}"), "Name": format!("job-{holder}"), "Node": "srv-2"});
     scenario.polled(NOW_MS, fixture::listed(&SESSIONS, &json!([session])));
-    let id = if holder.is_empty() { json!(null) } else { session["ID"].clone() };
+    let id = if holder.is_empty() { json!("") } else { session["ID"].clone() };
     scenario.polled(NOW_MS, fixture::listed(&LOCKS, &json!([{"Key": "db/leader", "Session": id, "LockIndex": 20}])));
 }
 
@@ -60,8 +60,10 @@ fn a_row_has_the_holder_its_time_and_the_handovers() {
     for (changes, knows_locks, holder, expected) in [
         (turns(&alternating, LockAction::SessionExpired), true, "b", "▲ db/leader job-b srv-2 20s 19 20"),
         (turns(&alternating, LockAction::Released), true, "b", "● db/leader job-b srv-2 20s 19 20"),
+        (turns(&alternating[10..], LockAction::Ended), true, "b", "● db/leader job-b srv-2 30s 9 20"),
+        (turns(&alternating, LockAction::Ended), true, "b", "▲ db/leader job-b srv-2 20s 19 20"),
         (turns(&["a"; 20], LockAction::Released), true, "a", "● db/leader job-a srv-2 20s 0 20"),
-        (Vec::new(), true, "a", "● db/leader job-a srv-2 >1h 0 20"),
+        (Vec::new(), true, "a", "● db/leader job-a srv-2 >60m 0 20"),
         (Vec::new(), false, "a", "● db/leader job-a srv-2 ? ? 20"),
     ] {
         let mut scenario = fixture::three();
@@ -93,8 +95,7 @@ fn a_flapping_lock_needs_attention_for_ten_minutes_and_leads_to_its_row() {
     receive(&mut scenario, turns(&["a", "b", "c", "d"], LockAction::SessionExpired), true);
     assert_shows(&mut scenario, &["db/leader", "changed hands 3x in 10m; last loss: not renewed in time"]);
     let at = scenario.model.cluster.attention.rows.iter().position(|row| row.what == "lock");
-    assert_eq!(at, Some(0));
-    scenario.press("enter");
+    scenario.press(&format!("{}enter", "j ".repeat(at.expect("a row"))));
     scenario.screen(80, 24);
     let detail = (scenario.model.focused().detail)(&scenario.model).expect("details");
     assert!(detail.links().any(|link| link.kind == KindId::Locks), "{detail:?}");

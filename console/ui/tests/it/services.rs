@@ -67,8 +67,9 @@ fn all_instances_are_requested_once_while_their_screen_is_open() {
     assert_eq!(interest(&mut scenario), [service_interest(&scenario, "web")]);
     scenario.press("1");
     let all_instances = scenario.model.cluster.services.revision();
+    let lists = vec![console_ui::messages::KindId::Changes];
     let while_a_check_fails =
-        CatalogWatch { registrations_at: Some(ServerKind::Quorate), all_instances, ..CatalogWatch::default() };
+        CatalogWatch { registrations_at: Some(ServerKind::Quorate), all_instances, lists, ..CatalogWatch::default() };
     assert_eq!(interest(&mut scenario), [while_a_check_fails]);
     scenario.press("3");
     assert_eq!(interest(&mut scenario), [CatalogWatch::default()]);

@@ -28,7 +28,6 @@ const OBJECT_SHARE: usize = 16;
 pub struct ChangeLog {
     groups: [Group; 4],
     next_position: u64,
-    dropped_until: Option<WallTime>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -39,6 +38,7 @@ struct Group {
     /// The positions of the changes beyond their object's [`OBJECT_SHARE`].
     surplus: BTreeSet<u64>,
     bytes: usize,
+    dropped_until: Option<WallTime>,
 }
 
 impl ChangeLog {
@@ -75,7 +75,13 @@ impl ChangeLog {
 
     /// The time of the newest change that was dropped for lack of room.
     pub fn dropped_until(&self) -> Option<WallTime> {
-        self.dropped_until
+        self.groups.iter().filter_map(|group| group.dropped_until).max()
+    }
+
+    /// Like [`Self::dropped_until`], for the changes of locks alone.
+    pub fn locks_dropped_until(&self) -> Option<WallTime> {
+        let [_, _, locks, _] = &self.groups;
+        locks.dropped_until
     }
 
     fn group(&mut self, change: &Change) -> &mut Group {
@@ -98,8 +104,7 @@ impl ChangeLog {
             group.remove(position);
         }
         group.expire(time);
-        let dropped_until = group.make_room();
-        self.dropped_until = self.dropped_until.max(dropped_until);
+        group.make_room();
     }
 }
 
@@ -164,15 +169,14 @@ impl Group {
         }
     }
 
-    /// Drops changes until the group is within its limit, and returns the time of the newest of them.
-    fn make_room(&mut self) -> Option<WallTime> {
-        let mut dropped_until = None;
+    /// Drops changes until the group is within its limit.
+    fn make_room(&mut self) {
         while self.bytes > GROUP_BYTES_MAX
             && let Some(position) = self.surplus.first().or_else(|| self.by_position.keys().next()).copied()
         {
-            dropped_until = dropped_until.max(self.remove(position).map(|dropped| dropped.time));
+            let time = self.remove(position).map(|dropped| dropped.time);
+            self.dropped_until = self.dropped_until.max(time);
         }
-        dropped_until
     }
 }
 
@@ -266,7 +270,7 @@ mod tests {
         let kept = lines(&log);
         assert!(kept.len() <= GROUP_BYTES_MAX / CHANGE_BYTES);
         assert_eq!([&kept[0], &kept[kept.len() - 1]], ["t 1x", "9999 1x"]);
-        assert_eq!(log.dropped_until(), Some(at(2)));
+        assert_eq!((log.dropped_until(), log.locks_dropped_until()), (Some(at(2)), None));
     }
 
     #[test]

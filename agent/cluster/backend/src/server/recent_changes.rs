@@ -42,12 +42,11 @@ impl ChangeRecorder {
         recorded.log.expire(now);
         let since = recorded.replaced_at.max(WallTime::from_micros(now.micros() - WINDOW_US));
         let changes = recorded.log.after(after);
-        let dropped_until = recorded.log.dropped_until().filter(|until| *until > since);
         RecentChanges {
             index: changes.last().map_or(after, |change| change.index),
             since,
-            dropped_until,
-            locks_since: Some(dropped_until.unwrap_or(since)),
+            dropped_until: recorded.log.dropped_until().filter(|until| *until > since),
+            locks_since: recorded.log.locks_dropped_until().max(Some(since)),
             filtered: false,
             changes,
         }

@@ -92,7 +92,8 @@ impl Comparison {
         let mut changes = Vec::new();
         for list in &mut self.lists {
             let mut current = list.read(session).await;
-            if list.subject == Subject::Policies && !list.has_failed {
+            // The first report does not wait for the rules, since a verb needs no other.
+            if list.subject == Subject::Policies && list.known.is_some() && !list.has_failed {
                 list.read_rules(session, current.as_mut()).await;
             }
             changes.extend(current.map(|current| list.replace(current)).unwrap_or_default());
@@ -143,8 +144,8 @@ impl Comparison {
         }
         let Some(mut versions) = self.key_versions.read(session).await else { return Vec::new() };
         let holdings = versions.take_holdings();
-        let has_holder = holdings.values().any(|holding| !holding.session.is_empty());
-        let locks = Locks::new(clock::now(), holdings, if has_holder { sessions(session).await } else { Vec::new() });
+        let sessions = if holdings.is_empty() { Vec::new() } else { sessions(session).await };
+        let locks = Locks::new(clock::now(), holdings, sessions);
         let time = |index| self.key_times.iter().find(|(seen, _)| *seen >= index).map_or_else(clock::now, |it| it.1);
         let earlier = self.locks.as_ref();
         let mut changes = earlier.map(|it| it.changes(&locks, self.key_versions.index, time)).unwrap_or_default();
@@ -157,7 +158,7 @@ impl Comparison {
     }
 }
 
-/// The sessions, which only give names to the holders of locks. After a failure, those are unknown.
+/// The sessions, which name the holders of locks. After a failure, those are unknown.
 async fn sessions(session: &AgentSession) -> Vec<Session> {
     let _permit = session.shared_connection().await;
     let request = session.get("/v1/session/list").query("stale", "").within(LIST_TIMEOUT);

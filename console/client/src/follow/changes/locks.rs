@@ -39,9 +39,15 @@ impl Locks {
             let has_new_holder = !after.session.is_empty() && after.session != before.session;
             // Consul: a deletion, or a write without a session, resets the counter.
             let count = after.lock_index.saturating_sub(before.lock_index).max(has_new_holder.into());
+            // A holder that is back has probably locked the key again each time.
+            let is_same_holder = !after.session.is_empty() && !has_new_holder;
+            let count = if is_same_holder { count.min(1) } else { count };
+            // A session that still exists has not lost its lock.
+            let end =
+                if later.sessions.contains_key(&before.session) { LockAction::Released } else { LockAction::Ended };
             let change = Change::new(Object::key(key), Action::Written, after.index, time(after.index));
             if !before.session.is_empty() && (count > 0 || after.session != before.session) {
-                changes.push(Change { lock: Some(self.change(LockAction::Ended, before)), ..change.clone() });
+                changes.push(Change { lock: Some(self.change(end, before)), ..change.clone() });
             }
             if count > 0 {
                 let first_time = if count > 1 { self.at.min(change.time) } else { change.time };

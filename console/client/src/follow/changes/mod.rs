@@ -72,11 +72,18 @@ async fn read_from_servers(session: &AgentSession) -> Result<(), ConnectionError
     }
     let mut timer = PollTimer::new(session, Source::List(KindId::Changes), SERVER_PERIOD);
     let mut after = 0;
+    let mut has_locks = false;
     loop {
         until_shown(session).await;
         let outcome = match read(session, after).await {
             Ok(None) => return Ok(()),
+            // A server of 0.7.0 has given the earlier changes without their locks, so they are read again.
+            Ok(Some(recent)) if after > 0 && !has_locks && recent.locks_since.is_some() => {
+                after = 0;
+                Ok(())
+            }
             Ok(Some(recent)) => {
+                has_locks = recent.locks_since.is_some();
                 let origin = Origin::Servers { is_first: after == 0 };
                 after = recent.index;
                 session.report_polled(Polled::Changes(Report { origin, recent })).await?;

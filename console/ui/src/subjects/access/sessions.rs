@@ -77,7 +77,8 @@ impl Resource for Session {
         shared_column!("NODE", SessionRow::NODE, (12, 32), listed).shrinks(),
         shared_column!("LOCKS", SessionRow::KEYS, (24, 24), listed)
             .title(|model| (!model.setup.is_headless).then_some("LOCKS".into()))
-            .grows(),
+            .grows()
+            .rank(1),
         shared_column!("TTL", SessionRow::TTL, (3, 8), listed).right().rank(2),
         shared_column!("BEHAVIOR", SessionRow::BEHAVIOR, (8, 8), listed).rank(3),
         shared_column!("CHECKS", SessionRow::CHECKS, (6, 32), listed).rank(4),

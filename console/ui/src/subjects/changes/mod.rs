@@ -3,4 +3,4 @@
 
 pub(crate) mod entry;
 pub mod kind;
-pub mod notes;
+pub(crate) mod notes;

@@ -7,7 +7,7 @@ use crate::messages::changes::{Origin, Report, Subject};
 use crate::messages::{KindId, Source};
 use crate::model::Model;
 
-pub fn notes(model: &Model) -> Vec<String> {
+pub(crate) fn notes(model: &Model) -> Vec<String> {
     let mut notes = Vec::new();
     if model.cluster.poll_errors.contains_key(&Source::List(KindId::Changes)) {
         notes.push(t!("The last request failed: newer changes may be missing.").to_owned());

@@ -22,7 +22,7 @@ pub(crate) fn markdown(model: &Model) -> Option<String> {
         last = time(entries.last()?)
     );
     let mut text = format!("# {title}\n\n");
-    for remark in remarks(model) {
+    for remark in [source(model)].into_iter().chain(remarks(model, offset)) {
         text.push_str(&format!("- {}\n", escaped(&remark)));
     }
     text.push_str(t!("\n| time | from | kind | what |\n|---|---|---|---|\n"));
@@ -33,20 +33,23 @@ pub(crate) fn markdown(model: &Model) -> Option<String> {
     Some(text)
 }
 
-/// The time zone, how the rows were selected, and what they may lack.
-fn remarks(model: &Model) -> Vec<String> {
+/// How the rows were selected, and what they may lack. A time is given with this offset from UTC.
+pub fn remarks(model: &Model, utc_offset_s: i32) -> Vec<String> {
     let view = &model.cluster.event_log.view;
-    let offset = model.setup.utc_offset_s;
-    let minutes = offset.unsigned_abs() / 60;
-    let zone = format!("UTC{}{:02}:{:02}", if offset < 0 { '-' } else { '+' }, minutes / 60, minutes % 60);
-    let mut remarks = vec![t!("Seen through {node}; times are {zone}.", node = model.cluster.agent_node(), zone)];
     let filter = &view.settings.filter;
-    remarks.extend(filter.is_active().then(|| t!("Filter: {filter}", filter = filter.text)));
+    let mut remarks = Vec::from_iter(filter.is_active().then(|| t!("Filter: {filter}", filter = filter.text)));
     remarks.extend((view.kinds != Kinds::All).then(|| t!("{kind} only", kind = view.kinds.word())));
-    let since = model.cluster.private.changes.since().map(|since| format::when(since, model.cluster.now, offset));
+    let since = model.cluster.private.changes.since().map(|at| format::when(at, model.cluster.now, utc_offset_s));
     remarks.extend(since.map(|time| t!("Changes before {time} may be missing.", time)));
     remarks.extend(notes(model));
     remarks
+}
+
+fn source(model: &Model) -> String {
+    let offset = model.setup.utc_offset_s;
+    let minutes = offset.unsigned_abs() / 60;
+    let zone = format!("UTC{}{:02}:{:02}", if offset < 0 { '-' } else { '+' }, minutes / 60, minutes % 60);
+    t!("Seen through {node}; times are {zone}.", node = model.cluster.agent_node(), zone)
 }
 
 fn what(entry: &Entry) -> String {

@@ -1,6 +1,6 @@
 //! The event log, and the log lines of agents that feed it.
 
 pub mod kind;
-pub(crate) mod markdown;
+pub mod markdown;
 pub mod node_log;
 pub(crate) mod view;
