@@ -118,7 +118,7 @@ pub(super) const OPERATIONS: &[Binding] = &[
     Binding {
         keys: "m *",
         presses: &[c('m', Action::Mark), c('*', Action::MarkAll)],
-        help: "mark the row for the next action, mark all shown rows",
+        help: "mark the row, mark all",
         footer: None,
         group: Group::View,
         valid: Valid::Reading(KeySet::Filter),

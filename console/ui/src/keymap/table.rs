@@ -216,7 +216,7 @@ const VIEWING: &[Binding] = &[
     Binding {
         keys: "#",
         presses: &[c('#', Action::Group)],
-        help: "group the rows by a field",
+        help: "group by a field",
         footer: None,
         group: Group::View,
         valid: Valid::On(KeySet::Filter),

@@ -276,6 +276,12 @@ impl<'a> Shown<'a> {
     }
 }
 
+/// The hint in the border of a pane. `own` is about its rows, so it does not hold for groups.
+pub(crate) fn hint<'a>(scene: Scene<'_>, kind: &'static ObjectKind, own: &'a str) -> &'a str {
+    let has_groups = scene.focused(kind) && groups::shown(scene.model, kind).is_some();
+    if has_groups { t!("enter opens the group  esc ungroups") } else { own }
+}
+
 /// `   by status ▲`, if the rows are sorted by a column, or their grouping. A remark on rows that ACLs hide comes first, and the filter
 /// follows in panes without a line for it.
 pub(crate) fn order(scene: Scene<'_>, kind: &'static ObjectKind) -> Vec<Piece<'static>> {

@@ -35,7 +35,7 @@ pub(crate) fn draw(
         title.push(piece(format!(" {count}"), theme.part(Part::Text)));
         title.extend(list::order(scene, kind));
     }
-    let hint = if focused && count > 0 { hint } else { "" };
+    let hint = if focused && count > 0 { list::hint(scene, kind, hint) } else { "" };
     let inner = Panel { title, note: Vec::new(), hint, focused }.draw(theme, area, buf);
     if count > 0 {
         return list::draw(scene, kind, inner, buf);

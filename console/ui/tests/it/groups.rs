@@ -65,9 +65,9 @@ fn every_group_of_every_field_opens_with_the_rows_that_it_counts() {
     for kind in ObjectKind::all().filter(|kind| kind.id != KindId::Keys) {
         let Some(list) = kind.list else { continue };
         let mut scenario = with_zones();
-        scenario.press("4 G");
-        scenario.screen(120, 36);
         if kind.id == KindId::Instances {
+            scenario.press("4");
+            filter(&mut scenario, "web");
             scenario.polled(600_000, fixture::web("passing", "", &[]));
         }
         let whole = ObjectRef { id: None, ..kind.selected(&scenario.model) };
@@ -112,7 +112,7 @@ fn a_rollout_shows_each_version_with_its_share_and_health() {
     };
     rollout(&mut scenario, 0);
     group_by(&mut scenario, "ver");
-    assert_shows(&mut scenario, &["grouped by meta.version", "30 of 30", "30 passing", "enter rows"]);
+    assert_shows(&mut scenario, &["grouped by meta.version", "30 of 30", "30 passing", "enter opens the group"]);
     rollout(&mut scenario, 9);
     assert_shows(&mut scenario, &["▸● 2.4.0", "21 of 30", " ▲ 2.4.1", " 9 of 30", "8 passing  1 critical"]);
     scenario.press("j enter");
@@ -134,6 +134,15 @@ fn a_service_is_in_each_zone_with_the_status_that_it_has_there() {
     assert_eq!(exported(&mut scenario, &SERVICES), ["a 1 of 2 1 passing", "b 1 of 2 1 critical"]);
     scenario.press("j enter");
     assert_eq!(names(&mut scenario, &SERVICES), ["web"]);
+}
+
+#[test]
+fn a_pane_has_room_for_more_groups_than_rows() {
+    let mut scenario = with_zones();
+    scenario.press("4");
+    filter(&mut scenario, "web or queue");
+    group_by(&mut scenario, "node");
+    assert_eq!(scenario.screen(80, 24).matches("1 of 2").count(), 4);
 }
 
 #[test]

@@ -144,6 +144,11 @@ pub fn shown<'a>(model: &'a Model, kind: &ObjectKind) -> Option<&'a GroupTable> 
     model.place.groups.get(&kind.id)
 }
 
+/// The number of lines that a pane needs: its groups, or else its rows.
+pub(crate) fn line_count(model: &Model, kind: &ObjectKind) -> usize {
+    shown(model, kind).map_or_else(|| kind.list.map_or(0, |list| list.len(model)), |table| table.groups.len())
+}
+
 pub fn selected<'a>(model: &'a Model, kind: &ObjectKind) -> Option<&'a Group> {
     let table = shown(model, kind)?;
     table.groups.get(table.list.selected_index()?)

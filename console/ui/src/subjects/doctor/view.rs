@@ -71,7 +71,7 @@ pub(crate) fn findings(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         )),
     };
     let note = note.into_iter().collect();
-    let hint = if count > 0 { t!("enter opens the subject") } else { "" };
+    let hint = if count > 0 { list::hint(scene, &FINDINGS, t!("enter opens the subject")) } else { "" };
     let inner = Panel { title, note, hint, focused: scene.focused(&FINDINGS) }.draw(theme, area, buf);
     let text = match &model.cluster.doctor.last {
         _ if count > 0 => return list::draw(scene, &FINDINGS, inner, buf),

@@ -58,6 +58,7 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     } else {
         t!("enter detail")
     };
+    let hint = list::hint(scene, &INSTANCES, hint);
     let inner = Panel { title, note: Vec::new(), hint, focused }.draw(theme, area, buf);
     if instances.shown() == 0 {
         let text = if instances.service.is_empty() {

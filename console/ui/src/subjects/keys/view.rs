@@ -68,7 +68,7 @@ fn list(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     title.extend(list::order(scene, &KEYS));
     let hint = match (focused, keys.total > NAMES_MAX) {
         (_, true) => t!("only the first names are listed"),
-        (true, _) => t!("enter opens  esc up  H v history"),
+        (true, _) => list::hint(scene, &KEYS, t!("enter opens  esc up  H v history")),
         _ => "",
     };
     let inner = Panel { title, note: Vec::new(), hint, focused }.draw(theme, area, buf);

@@ -227,7 +227,7 @@ pub(crate) fn attention(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     }
     let blind_spot = if rows.is_empty() { None } else { blind_spot(model.cluster.conditions()) };
     let note = blind_spot.map(|text| piece(text, theme.part(Part::Faint))).into_iter().collect();
-    let hint = if focused && !rows.is_empty() { t!("enter: parts and fix") } else { "" };
+    let hint = if focused && !rows.is_empty() { list::hint(scene, &ATTENTION, t!("enter: parts and fix")) } else { "" };
     let inner = Panel { title, note, hint, focused }.draw(theme, area, buf);
     if rows.is_empty() {
         return placeholder::draw(scene, inner, &no_problem(scene), buf);

@@ -1,6 +1,8 @@
 //! The sizes of the panes of the Services screen.
 
+use super::kind::SERVICES;
 use crate::model::Model;
+use crate::model::kind::groups::line_count;
 use crate::model::pane_layout::bounded;
 use crate::subjects::checks::kind::CHECKS;
 use crate::subjects::instances::kind::INSTANCES;
@@ -45,8 +47,8 @@ pub(crate) fn stacked_height(model: &Model) -> u16 {
     let body = services_body(model).saturating_sub(1);
     let mut most = body / 2;
     if model.focused() == &INSTANCES {
-        let instances = model.cluster.instances.shown() + usize::from(FRAME_HEIGHT + DETAILS_HEIGHT);
+        let instances = line_count(model, &INSTANCES) + usize::from(FRAME_HEIGHT + DETAILS_HEIGHT);
         most = most.min(body - bounded(instances, 0, body));
     }
-    bounded(model.cluster.services.shown() + usize::from(FRAME_HEIGHT), FRAME_HEIGHT + 2, most)
+    bounded(line_count(model, &SERVICES) + usize::from(FRAME_HEIGHT), FRAME_HEIGHT + 2, most)
 }

@@ -136,9 +136,9 @@ fn list(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let count = if services.known { format!(" {count}") } else { String::new() };
     let mut title = vec![piece(t!("Services"), theme.part(Part::Strong)), piece(count, theme.part(Part::Text))];
     title.extend(list::order(scene, &SERVICES));
-    let hint = if focused { t!("enter instances  / filter  s sort") } else { "" };
+    let hint = if focused { list::hint(scene, &SERVICES, t!("enter instances  / filter  s sort")) } else { "" };
     let inner = Panel { title, note: Vec::new(), hint, focused }.draw(theme, area, buf);
-    if groups::shown(model, &SERVICES).map_or(services.shown(), |table| table.groups.len()) == 0 {
+    if groups::line_count(model, &SERVICES) == 0 {
         let is_filtered = services.table.settings.filter.is_active();
         let lacks_instances = needs_instances(model) && !model.cluster.resources.is_known(KindId::AllInstances);
         let text = if lacks_instances {

@@ -115,6 +115,7 @@ fn list_panel(
         Some(at) => t!("read at {time}", time = format::clock(at, scene.model.setup.utc_offset_s)),
         None => t!("reading ...").to_owned(),
     });
+    let hint = list::hint(scene, kind, hint);
     let note = age.into_iter().map(|text| piece(text, theme.part(Part::Faint))).collect();
     Panel { title, note, hint, focused: scene.focused(kind) }.draw(theme, area, buf)
 }
