@@ -8,6 +8,7 @@ use super::{clipboard, compare, dialog, discovery, key_history, palette, reach, 
 use crate::messages::connection::AgentId;
 use crate::messages::{Action, CopyFormat, DialogKey, Effect, Motion, Screen, Zoom};
 use crate::model::actions::Refusal;
+use crate::model::actions::marks::Marks;
 use crate::model::export::{self, Format};
 use crate::model::kind::ObjectKind;
 use crate::model::kind::lists::List;
@@ -46,6 +47,9 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
     match action {
         _ if is_grouped && model.activity.dialog.is_none() && needs_row(action) => {
             return status::reject(model, Refusal::Grouped.to_string());
+        }
+        Action::Impact if is_grouped && let Err(refusal) = Marks::OF_NODES.check(model) => {
+            return status::reject(model, refusal.to_string());
         }
         Action::Open if is_grouped => {
             show(model, Overlay::None);

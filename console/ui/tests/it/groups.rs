@@ -163,7 +163,8 @@ fn members_have_the_metadata_of_the_catalog_once_it_is_known() {
     let mut scenario = with_zones();
     scenario.press("2");
     assert_shows(&mut scenario, &["ZONE"]);
-    for (text, expected) in [("zone=b", &["db-1", "srv-2"][..]), ("region=eu", &["srv-1"]), ("meta.rack=3", &["srv-2"])]
+    for (text, expected) in
+        [("zone=b", &["db-1", "srv-2"][..]), ("region=eu", &["srv-1"]), ("ignored", &[]), ("meta.rack=3", &["srv-2"])]
     {
         filter(&mut scenario, text);
         assert_eq!(names(&mut scenario, &MEMBERS), expected, "{text}");
@@ -187,6 +188,15 @@ fn an_action_takes_the_rows_of_the_group_and_never_a_hidden_row() {
     scenario.polled(600_001, fixture::listed(&CATALOG_NODES, &json!([])));
     scenario.send(Msg::Action(action_named("leave").expect("L")));
     assert!(scenario.model.form().is_none());
+}
+
+#[test]
+fn the_impact_is_never_that_of_a_hidden_row() {
+    let mut scenario = fixture::three();
+    scenario.press("1 tab");
+    group_by(&mut scenario, "kind");
+    scenario.press("i");
+    assert_shows(&mut scenario, &["Needs attention", "this needs a single row"]);
 }
 
 #[test]

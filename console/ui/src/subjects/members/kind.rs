@@ -163,13 +163,19 @@ impl Rows for MemberRows {
             .grows()
             .rank(3),
         shared_column!("REGION", NodeRow::REGION, (6, 24), listed).optional().rank(1),
-        shared_column!("META", NodeRow::META, (6, 48), listed).joined().shrinks().optional().rank(1),
+        // A plain word searches the metadata only while they are shown, so that it admits no row for a hidden reason.
+        shared_column!("META", NodeRow::META, (6, 48), listed).unsearched().joined().shrinks().optional().rank(1),
         shared_column!("ID", NodeRow::ID, (8, 36), listed).optional().rank(1),
     ];
     const DEFINITION: Option<Definition<Member>> = Some(Definition {
         fields: NodeRow::fields,
         value: |model, row, at| listed(model, row).value(at),
-        lacks: &[NodeRow::SERVICE_COUNT.field, NodeRow::SERVICE_NAMES.field, NodeRow::CHECKS.field],
+        lacks: &[
+            NodeRow::META.field,
+            NodeRow::SERVICE_COUNT.field,
+            NodeRow::SERVICE_NAMES.field,
+            NodeRow::CHECKS.field,
+        ],
     });
     const SORT: Option<usize> = Some(2);
 
