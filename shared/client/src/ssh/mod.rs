@@ -129,6 +129,9 @@ impl Tunnel {
     /// Waits until `ssh` has logged in. After the limit it goes on trying, for the next request.
     pub(super) async fn open(&self, prompts: Prompts, limit: Duration) -> Result<(), Failure> {
         let not_run = |error| Failure::Ssh(format!("cannot run ssh: {error}"));
+        if self.session().advance().map_err(not_run)? == Status::Open {
+            return Ok(());
+        }
         let began = Instant::now();
         self.session().start_if_due(prompts).map_err(not_run)?;
         let mut shown_bytes = 0;

@@ -36,7 +36,8 @@ pub(super) fn for_login(configured: &str, prompts: Prompts, needs_known_key: boo
     if value("serveraliveinterval") == Some("0") {
         options.push("ServerAliveInterval=5");
         // These messages also limit the silence of a host that waits for a second factor.
-        options.extend((prompts == Prompts::Allowed).then_some("ServerAliveCountMax=12"));
+        let is_count_default = value("serveralivecountmax") == Some("3");
+        options.extend((prompts == Prompts::Allowed && is_count_default).then_some("ServerAliveCountMax=12"));
     }
     options.extend((prompts == Prompts::Refused).then_some("BatchMode=yes"));
     options

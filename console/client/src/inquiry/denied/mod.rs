@@ -39,7 +39,8 @@ const SELF_TEST_LIMIT: Duration = Duration::from_secs(15);
 /// The most distinct requests in the details of a row.
 const DETAILS_MAX: usize = 20;
 /// The endpoints that screens and doctor read unasked, whatever the token may do.
-const EXAMINED_PREFIXES: [&str; 3] = ["GET /v1/acl/", "GET /v1/agent/", "GET /v1/operator/"];
+const EXAMINED_PREFIXES: [&str; 4] =
+    ["GET /v1/acl/", "GET /v1/agent/host", "GET /v1/agent/self-test", "GET /v1/operator/"];
 
 /// The refusals that were found, and the notes on those that may be missing.
 #[derive(Default)]
@@ -79,9 +80,8 @@ pub(super) async fn ask(client: &Client) -> Result<Answer, InquiryError> {
         count if has_kept => (Mark::Warning, t!("refusals in the last 15 minutes: {count}", count)),
         count => (Mark::Warning, t!("refusals: {count}", count)),
     };
-    let has_doubtful = findings.probes.iter().any(|probe| !findings.is_own_token(&probe.caller));
-    let doubt =
-        has_doubtful.then(|| (Mark::Quiet, t!("requests that may be a console's own are not listed").to_owned()));
+    let has_probes = !findings.probes.is_empty();
+    let doubt = has_probes.then(|| (Mark::Quiet, t!("requests that may be a console's own are not listed").to_owned()));
     let gaps = findings.gaps.into_iter().map(|text| (Mark::Unknown, text));
     Ok(Answer { summary: std::iter::once(verdict).chain(gaps).chain(doubt).collect(), titles, rows })
 }

@@ -63,8 +63,9 @@ impl Rows for ElectionRows {
         Column::<Election>::new("TERM", &["term"], (4, 9), |_, row| Value::Count(row.term)).strong().number(),
         Column::<Election>::new("AT", &["at"], (8, 12), |_, row| Value::DateTime(row.at)).time(),
         Column::<Election>::new("CAND.", &["candidate"], (6, 16), |_, row| row.candidate.as_str().into()).shrinks(),
-        Column::<Election>::new("CAUSE", &["cause"], (12, 30), |_, row| match row.cause.as_str() {
+        Column::<Election>::new("CAUSE", &["cause"], (12, 30), |model, row| match row.cause.as_str() {
             "" => Value::Unknown,
+            cause if model.setup.is_headless => Value::prose(election_text::cause(cause)),
             cause => Value::prose(election_text::brief_cause(cause)),
         })
         .more(|row| Value::prose(election_text::cause(&row.cause)))
