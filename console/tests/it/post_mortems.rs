@@ -76,7 +76,7 @@ fn events_and_the_report_have_the_differences_that_the_token_may_read() {
         assert!(rows.iter().all(|row| text.contains(row)) && !text.contains("hunter"), "{text}");
     }
     let (_, text) = agent.run(&["report", "-", "--filter", "kind=role"]);
-    assert!(text.contains("Description + write") && !text.contains("Meta.version"), "{text}");
+    assert!(text.contains("Description read to write") && !text.contains("Meta.version"), "{text}");
     let changes = changes_for(&agent, "nodes", r#"node_prefix "" { policy = "read" }"#);
     assert!(changes.contains("far") && !changes.contains("Difference"), "{changes}");
 

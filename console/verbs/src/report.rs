@@ -150,10 +150,11 @@ fn page(
 
 fn event(entry: &Entry, text: &dyn Fn(&str) -> String) -> Html {
     html! {
-        td .tight { (time(entry.at)) } td .tight { (text(&entry.node)) } td { (entry.kind.word()) }
+        td .tight { (time(entry.at)) (format!(".{:03}", entry.at.micros().rem_euclid(1_000_000) / 1_000)) }
+        td .tight { (text(&entry.node)) } td { (entry.kind.word()) }
         td {
             (text(&entry.text)) @if entry.times > 1 { " (" (entry.times) "x)" }
-            @for line in entry.change.iter().flat_map(|change| difference::texts(change)) {
+            @for line in entry.change.iter().flat_map(|change| difference::beyond_row(change)) {
                 div .faint { code { (text(&line)) } }
             }
         }

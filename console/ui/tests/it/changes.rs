@@ -273,6 +273,7 @@ fn an_update_shows_its_difference_without_secrets() {
         receive(&mut scenario, 61_000, report(Origin::Servers { is_first: true }, vec![change]));
         let markdown = copied(&mut scenario);
         assert!(markdown.contains(row) && !markdown.contains("hunter"), "{markdown}");
+        assert_eq!(markdown.contains("<br>"), row.contains("Tags") || row.contains("Rules"), "{markdown}");
         scenario.press("enter");
         check(&mut scenario, &[details], &["hunter"]);
     }

@@ -95,7 +95,10 @@ fn a_flapping_lock_needs_attention_for_ten_minutes_and_leads_to_its_row() {
     receive(&mut scenario, turns(&["a", "b", "c", "d"], LockAction::SessionExpired), true);
     assert_shows(&mut scenario, &["db/leader", "changed hands 3x in 10m; last loss: not renewed in time"]);
     let at = scenario.model.cluster.attention.rows.iter().position(|row| row.what == "lock");
-    scenario.press(&format!("{}enter", "j ".repeat(at.expect("a row"))));
+    scenario.press("tab");
+    assert_eq!(scenario.model.focused().id, KindId::Attention);
+    scenario.screen(80, 24);
+    scenario.press(&format!("g {}enter", "j ".repeat(at.expect("a row"))));
     scenario.screen(80, 24);
     let detail = (scenario.model.focused().detail)(&scenario.model).expect("details");
     assert!(detail.links().any(|link| link.kind == KindId::Locks), "{detail:?}");

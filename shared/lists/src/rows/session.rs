@@ -60,7 +60,7 @@ pub struct LockRow<'a> {
 impl<'a> LockRow<'a> {
     pub const KEY: RowField<'a, Self> = RowField::new(Field::text(&["key"]), |row| row.key.into());
     pub const SESSION_NAME: RowField<'a, Self> =
-        RowField::new(Field::text(&["name", "session"]), |row| Value::known(row.session_name, Value::from));
+        RowField::new(Field::text(&["name", "session", "holder"]), |row| Value::known(row.session_name, Value::from));
     pub const SESSION_ID: RowField<'a, Self> =
         RowField::new(Field::text(&["session", "id"]), |row| row.session_id.into());
     pub const NODE: RowField<'a, Self> =

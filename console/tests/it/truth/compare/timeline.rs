@@ -9,7 +9,7 @@ use crate::truth::scenario::{AUTHORS, Reader, Status};
 
 const MINUTE: Time = 60_000;
 const DAY: Time = 24 * 60 * MINUTE;
-/// The report has whole seconds.
+/// A narrow screen has whole seconds.
 const ROUNDING: Time = 1_000;
 /// The phrases by which a timeline says that the agents keep no past.
 const NO_PAST: [&str; 3] = ["keep no", "keeps no", "remember none"];

@@ -84,7 +84,13 @@ pub(super) fn events(report: &str) -> Vec<Row> {
     let table = report.split_once("<h2>Events").and_then(|(_, rest)| rest.split_once("<tbody>"));
     let row = |html: &str| {
         let cells = html.split("</td>").map(text);
-        ["time", "from", "kind", "text"].map(str::to_owned).into_iter().zip(cells).collect()
+        let mut row: Row = ["time", "from", "kind", "text"].map(str::to_owned).into_iter().zip(cells).collect();
+        let whole = row.get("text").cloned().unwrap_or_default();
+        let repeated = whole.strip_suffix("x)").and_then(|rest| rest.rsplit_once(" ("));
+        if let Some((text, times)) = repeated.filter(|(_, times)| times.parse::<u64>().is_ok()) {
+            row.extend([("text", text), ("times", times)].map(|(name, cell)| (name.to_owned(), cell.to_owned())));
+        }
+        row
     };
     let mut rows: Vec<Row> = table.into_iter().flat_map(|(_, body)| body.split("<tr>").skip(1)).map(row).collect();
     rows.reverse();

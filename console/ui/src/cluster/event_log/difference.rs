@@ -50,8 +50,18 @@ pub fn lines(change: &Change) -> Vec<DiffLine<'_>> {
 }
 
 /// The lines of a diff as texts, such as `Tags + canary`.
-pub fn texts(change: &Change) -> Vec<String> {
+pub(crate) fn texts(change: &Change) -> Vec<String> {
     lines(change).iter().map(|DiffLine { field, sign, text }| format!("{field} {sign} {text}")).collect()
+}
+
+/// The lines of a diff as texts, unless its row has all of it.
+pub fn beyond_row(change: &Change) -> Vec<String> {
+    let Some(difference) = &change.difference else { return Vec::new() };
+    let is_quoted = |FieldChange { before, after, .. }: &FieldChange| {
+        !before.contains('\n') && !after.contains('\n') && before.len() + after.len() + 2 <= SUMMARY_BYTES_MAX
+    };
+    let are_all_named = difference.omitted == 0 && difference.fields.len() <= SUMMARY_FIELDS_MAX;
+    if are_all_named && difference.fields.iter().all(is_quoted) { Vec::new() } else { texts(change) }
 }
 
 /// The first changed fields, as in `Meta.version 2.4.0 to 2.4.1, Tags +canary`. `None` if none is known.

@@ -55,6 +55,6 @@ fn source(model: &Model) -> String {
 fn what(entry: &Entry) -> String {
     let repeated = if entry.times > 1 { format!(" ({}x)", entry.times) } else { String::new() };
     let mut lines = vec![format!("{}{repeated}", entry.text)];
-    lines.extend(entry.change.iter().flat_map(|change| difference::texts(change)));
+    lines.extend(entry.change.iter().flat_map(|change| difference::beyond_row(change)));
     lines.iter().map(|line| escaped(line)).collect::<Vec<_>>().join("<br>")
 }
