@@ -207,9 +207,9 @@ def tokens(cluster: Shop) -> str:
 
 
 def search(cluster: Shop) -> str:
-    with connected(cluster, 32) as terminal:
+    with connected(cluster, 28) as terminal:
         terminal.run("search payments")
-        terminal.shows("mention in")
+        terminal.shows("payments-settlement")
         terminal.press("*", "X")
         return terminal.picture("To delete: keys", "payments-api loses", "U restores only the keys")
 

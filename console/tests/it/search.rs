@@ -112,7 +112,7 @@ fn a_deletion_applies_only_to_the_versions_that_were_shown() {
     operator.press("* X");
     operator.sees(&["To delete: keys 1, instances 1.", "Left out, since somebody else has changed them"]);
     register(&operator, "late", 2);
-    operator.confirm("instance late on far: not written: somebody else has changed");
+    operator.confirm("instance team on far (late): not written: somebody else has changed");
     assert_eq!(operator.get("catalog/service/team").as_array().map(Vec::len), Some(2));
     assert_eq!(["team/early", "team/same"].map(|key| operator.agent.value(key)), [Some("2".to_owned()), None]);
 }
@@ -131,7 +131,7 @@ fn a_deletion_names_the_dependents_that_stay_and_the_mere_mentions() {
     operator.sees(&["Objects that only mention the text: 2."]);
     assert_hides(&mut operator.scenario, &["affected"]);
     operator.press("esc /");
-    operator.fill("!mention", "enter X");
+    operator.fill("!mention", "enter * X");
     operator.sees(&["affected tokens (1): auditor", "affected instances (1): pg on team", "pg loses its last"]);
     assert_hides(&mut operator.scenario, &["affected roles"]);
 }

@@ -55,7 +55,7 @@ impl Listed {
             ObjectType::Token => Token::deserialize(&fields).ok().map(|token| token_label(&token)),
             ObjectType::BindingRule => BindingRule::deserialize(&fields).ok().map(|rule| rule_label(&rule)),
             ObjectType::Session => Some(locks::holder(short_id(&id), text("Name"), text("Node"))),
-            ObjectType::Instance => Some(t!("{service} on {node}", service = text("ID"), node = text("Node"))),
+            ObjectType::Instance => Some(instance_label(text("Service"), text("Node"), text("ID"))),
             ObjectType::Query if text("Name").is_empty() => Some(short_id(&id).to_owned()),
             ObjectType::Policy | ObjectType::Role | ObjectType::Query => Some(text("Name").to_owned()),
             ObjectType::AuthMethod | ObjectType::ConfigEntry | ObjectType::Intention | ObjectType::Node => None,
@@ -119,6 +119,12 @@ async fn list(reader: &Reader<'_>, path: &str) -> Result<Vec<Fields>, Error> {
         Err(Error::Status { body, .. }) if UNSUPPORTED.iter().any(|text| body.contains(text)) => Ok(Vec::new()),
         list => Ok(list?.unwrap_or_default()),
     }
+}
+
+/// Begins with the service, since schedulers choose long IDs.
+fn instance_label(service: &str, node: &str, id: &str) -> String {
+    let label = t!("{service} on {node}", service, node);
+    if id == service { label } else { format!("{label} ({id})") }
 }
 
 fn instances(NodeDump { node, services }: NodeDump) -> impl Iterator<Item = Fields> {
