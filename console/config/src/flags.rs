@@ -212,7 +212,7 @@ pub const FLAGS: &[Flag] = &[
         Ok(())
     })
     .only(&["wait"]),
-    switch("partial", "wait: if ACLs hide rows, judge the others", sets!(partial)).only(&["wait"]),
+    switch("partial", "wait: if rows are hidden or unknown, judge the others", sets!(partial)).only(&["wait"]),
     flag("can-lose", "N", "wait: until this many servers may fail", |options, value| {
         options.can_lose = Some(parse_count(value)?);
         Ok(())

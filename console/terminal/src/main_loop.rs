@@ -494,7 +494,7 @@ impl Console<'_> {
             Effect::Seek(seek) => self.seek(seek),
             Effect::Examine { agent, discover } => self.examine(agent, discover),
             Effect::PlanMigration { discover } => {
-                let target = Target { agents: self.client.agents_starting_with(AgentId(0)), discover };
+                let target = Target::new(self.client.agents_starting_with(AgentId(0)), discover);
                 self.migrator = Some(Migrator::start(target, self.migration.clone()));
             }
             Effect::ConfirmMigration => self.migrator.iter().for_each(Migrator::confirm),
@@ -542,7 +542,7 @@ impl Console<'_> {
 
     /// Runs the doctor on another thread. The model starts one examination at a time.
     fn examine(&mut self, in_use: AgentId, discover: Discover) {
-        let target = Target { agents: self.client.agents_starting_with(in_use), discover };
+        let target = Target::new(self.client.agents_starting_with(in_use), discover);
         let recordings = self.recordings.clone();
         self.blocking_tasks.spawn_blocking(move || {
             let diagnosis = match examine(&target, &recordings) {

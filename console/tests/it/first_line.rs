@@ -33,8 +33,7 @@ fn status_of_two_servers_that_may_lose_none_is_degraded() {
     simulate!();
     let fake = FakeAgent::new(two_servers);
     let agent = Settings { address: fake.address.clone(), ..Settings::default() };
-    let report = console_verbs::status::report(&Target { agents: vec![agent], discover: Discover::Off }, false)
-        .expect("an answer");
+    let report = console_verbs::status::report(&Target::new(vec![agent], Discover::Off), false).expect("an answer");
     assert_eq!(report.code, 2, "{}", report.text);
     assert!(report.text.starts_with("quorum  degraded: 2 of 2 voters up, needs 2, can lose 0"), "{}", report.text);
 }

@@ -4,7 +4,9 @@ use agent_simulator::simulate;
 use serde_json::{Value, json};
 
 use crate::dev_agent::DevAgent;
+use crate::fake_agent::{FakeAgent, json as reply};
 use crate::pty::run_without_terminal;
+use crate::tables::cluster;
 
 const UPGRADED: &str = "meta.version=2 status=passing";
 
@@ -42,8 +44,12 @@ fn waits_for_a_rollout(agent: &DevAgent) {
     expect(wait(&["--filter", "service=web", "--count", "1..1"]), 2, &["2 found, exactly 1 wanted"]);
     expect(wait(&["--filter", "service=wbe", "--all", UPGRADED]), 2, &["0 of 0 match", "at least 1 wanted"]);
     expect(wait(&["--filter", "servce=web", "--count", "none"]), 1, &["unknown field \"servce\""]);
+    let of_services = |all| agent.run(&["wait", "services", "--filter", "service=web", "--all", all]);
+    expect(of_services("status=passing"), 0, &["1 of 1 match"]);
+    expect(of_services(UPGRADED), 1, &["use console wait instances"]);
 
-    let rules = r#"service "web" { policy = "read" } node_prefix "" { policy = "read" }"#;
+    let rules = r#"service "web" { policy = "read" } node_prefix "" { policy = "read" }
+        session_prefix "" { policy = "read" }"#;
     agent.put("acl/policy", &json!({"Name": "ci", "Rules": rules}).to_string());
     let token = agent.put("acl/token", r#"{"Policies": [{"Name": "ci"}]}"#);
     let environment = [("CONSUL_HTTP_TOKEN", token["SecretID"].as_str().expect("a secret"))];
@@ -54,6 +60,12 @@ fn waits_for_a_rollout(agent: &DevAgent) {
     expect(limited(&["--filter", &ready, "--count", "2"]), 0, &[]);
     expect(limited(&["--filter", "service=db", "--count", "none"]), 1, &["hide some instances", "--partial"]);
     expect(limited(&["--filter", "service=web", "--all", UPGRADED, "--partial"]), 0, &["2 of 2 match"]);
+
+    // The token reads the session, but not the key that it holds.
+    let session = agent.put("session/create", r#"{"Node": "lagging", "NodeChecks": [], "Checks": []}"#);
+    agent.put(&format!("kv/leader?acquire={}", session["ID"].as_str().expect("an ID")), "");
+    let arguments = ["wait", "sessions", "--filter", "locks=leader", "--count", "none", "--addr", &agent.address];
+    expect(run_without_terminal(&environment, &arguments), 1, &["hide some sessions"]);
 }
 
 /// Zone b has more nodes and services than are read one by one.
@@ -96,8 +108,22 @@ fn impact_and_the_doctor_tell_what_a_zone_takes_with_it() {
 #[test]
 #[ignore = "needs a real Consul"]
 fn rollouts_and_zones_are_judged_alike_on_consul() {
-    waits_for_a_rollout(&DevAgent::start_consul("one"));
+    let agent = DevAgent::start_consul("one");
+    waits_for_a_rollout(&agent);
+    expect(agent.run(&["wait", "changes", "--count", "none"]), 1, &["more rows may be in the way"]);
     tells_what_a_zone_takes_with_it(&DevAgent::start_consul("one"));
+}
+
+#[test]
+fn wait_takes_no_rows_from_a_stale_read() {
+    simulate!();
+    let fake = FakeAgent::new(|request| match request.path() {
+        "/v1/catalog/nodes" if request.target.contains("consistent") => reply(r#"[{"Node": "remaining"}]"#),
+        "/v1/catalog/nodes" => reply("[]"),
+        _ => cluster(request),
+    });
+    let arguments = ["wait", "catalog-nodes", "--count", "none", "--timeout", "2s", "--addr", &fake.address];
+    expect(run_without_terminal(&[], &arguments), 2, &["1 found, none wanted", "remaining"]);
 }
 
 #[test]

@@ -55,10 +55,10 @@ impl Verb {
             bail!("unexpected argument {argument:?}");
         }
         if options.filter.is_some() && !self.flags.contains(&"filter") {
-            bail!("--filter is for the lists of console get, wait and impact");
+            bail!("--filter is for console get, wait, impact and report");
         }
         if options.group.is_some() && !self.flags.contains(&"group") {
-            bail!("--group is for the lists of console get, and impact");
+            bail!("--group is for console get and impact");
         }
         options.check_verb(self.name)
     }
@@ -218,7 +218,7 @@ const VERBS: &[Verb] = &[
         help: "wait for rows of a list, a spare server or a leader\n\
                LIST is a kind of console get. For a rollout: console wait instances --filter service=web \
                --count 30 --all \"meta.version=2.4.1 status=passing\"\n\
-               Only evidence that is newer than the question counts.\n\
+               For --leader and --can-lose, only evidence newer than the start counts.\n\
                Exit code: 0 when all conditions hold, 2 at the timeout, 1 on an error.",
         flags: &["addr", "json", "filter"],
         run: Run::Function(|options| Ok(print_report(wait::report(&target(options)?, options)?))),
@@ -433,7 +433,7 @@ fn target_to_change(options: &Options, verb: &str) -> Result<Target> {
 fn target_with_mode(options: &Options) -> Result<(Target, bool)> {
     let configuration = Configuration::load(options.config.as_deref())?;
     let (agents, is_read_only) = cluster(options, &configuration, context_name(options, &configuration))?;
-    Ok((Target { agents, discover: options.discover() }, is_read_only || options.read_only || configuration.read_only))
+    Ok((Target::new(agents, options.discover()), is_read_only || options.read_only || configuration.read_only))
 }
 
 /// The name of the context to open: that of `--context`, or else the configured default if no agent's address is given.

@@ -22,7 +22,7 @@ pub fn report(target: &Target, is_json: bool) -> Result<Report> {
     }
     let agents = &target.agents;
     let with_token = target.discover == Discover::WithToken;
-    let model = Observer::quorum(&Target { agents: agents.clone(), discover: Discover::Off })?.model;
+    let model = Observer::quorum(&Target::new(agents.clone(), Discover::Off))?.model;
     let address = model.cluster.agent().map(|agent| agent.address.clone());
     let Some(agent) = agents.iter().find(|agent| Some(&agent.address) == address.as_ref()) else {
         bail!("no agent is configured");

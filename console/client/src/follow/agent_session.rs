@@ -347,6 +347,11 @@ impl AgentSession {
         self.refresh.clone()
     }
 
+    /// The query parameter with the consistency mode of lists.
+    pub(crate) fn consistency(&self) -> &'static str {
+        if self.interest.borrow().is_consistent { "consistent" } else { "stale" }
+    }
+
     /// Returns the purpose for which services and checks are followed. Never completes if they are not.
     pub(crate) async fn catalog_wanted(&self) -> CatalogPurpose {
         let purpose = self.interest.borrow().purpose;

@@ -159,7 +159,7 @@ async fn send(
     has_missing: bool,
     decode: Decoder<'_>,
 ) -> Result<Duration, RequestError> {
-    let request = request.query("stale", "").within(watch.limit());
+    let request = request.query(session.consistency(), "").within(watch.limit());
     let request = match watch.index() {
         None => request,
         Some(index) => request.query("index", index).query("wait", watch.wait()),

@@ -92,7 +92,7 @@ async fn read<T>(session: &AgentSession, path: &str) -> Result<Rows<T>, RequestE
 where
     T: serde::de::DeserializeOwned + Send + 'static,
 {
-    session.fetch_rows_within(session.get(path).query("stale", ""), LIST_TIMEOUT).await
+    session.fetch_rows_within(session.get(path).query(session.consistency(), ""), LIST_TIMEOUT).await
 }
 
 /// Reports the services once. A failure of any request is one of [`Source::Services`].

@@ -59,13 +59,23 @@ impl Exposure {
 
     /// The effect of all or some of the disruptions that were read.
     pub fn impact(&self, disruptions: &[Disruption]) -> ServiceImpact {
+        let mut by_node: BTreeMap<String, Vec<&Disruption>> = BTreeMap::new();
+        for disruption in disruptions {
+            by_node.entry(disruption.node().unwrap_or_default().to_ascii_lowercase()).or_default().push(disruption);
+        }
+        // Each service is compared only with the disruptions of its own nodes.
+        let loss = |instances: &Vec<ServiceEntry>| {
+            let nodes: BTreeSet<String> = instances.iter().map(|it| it.node.node.to_ascii_lowercase()).collect();
+            let own = nodes.iter().filter_map(|node| by_node.get(node)).flatten();
+            ServiceLoss::of(&own.map(|it| (*it).clone()).collect::<Vec<_>>(), instances)
+        };
         let ends = |ending: &&Ending| disruptions.iter().any(|it| it.ends(&ending.session, &ending.checks));
         let ending: Vec<&Ending> = self.sessions.values().filter(ends).collect();
         let locks = ending.iter().flat_map(|it| it.keys.iter().map(|key| LostLock::new(key.clone(), &it.session)));
         let mut locks: Vec<LostLock> = locks.collect();
         locks.sort_by(|one, other| one.key.cmp(&other.key));
         ServiceImpact {
-            services: self.services.iter().filter_map(|instances| ServiceLoss::of(disruptions, instances)).collect(),
+            services: self.services.iter().filter_map(loss).collect(),
             locks,
             sessions: ending.len(),
             visibility: self.visibility.clone(),

@@ -50,7 +50,10 @@ pub fn run(client: &Client, wanted: Wanted) -> BoxFuture<'_, Result<(), Unconfir
                 if wanted != Wanted::Spare(0) {
                     measurements.add(&health(client).await?, asked, wanted)?;
                 }
-                confirm_leader(client).await
+                // A consistent read proves that the leader has a quorum. This list is short, and any token may ask for
+                // it.
+                client.get("/v1/catalog/service/consul").query("consistent", "").within(REQUEST_TIMEOUT).send().await?;
+                Ok(())
             };
             let result = attempt.await;
             if result.is_ok() || began.elapsed() >= LIMIT {
@@ -60,13 +63,6 @@ pub fn run(client: &Client, wanted: Wanted) -> BoxFuture<'_, Result<(), Unconfir
         }
     }
     .boxed()
-}
-
-/// Proves by a consistent read that the agent reaches a leader with a quorum.
-pub async fn confirm_leader(client: &Client) -> Result<(), Unconfirmed> {
-    // This list is short, and any token may ask for it.
-    client.get("/v1/catalog/service/consul").query("consistent", "").within(REQUEST_TIMEOUT).send().await?;
-    Ok(())
 }
 
 async fn health(client: &Client) -> Result<OperatorHealth, Error> {

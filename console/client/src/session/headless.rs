@@ -41,6 +41,14 @@ const TICK: Duration = Duration::from_millis(100);
 pub struct Target {
     pub agents: Vec<Settings>,
     pub discover: Discover,
+    /// Whether lists are read consistently, which fails without a leader.
+    pub is_consistent: bool,
+}
+
+impl Target {
+    pub fn new(agents: Vec<Settings>, discover: Discover) -> Self {
+        Self { agents, discover, is_consistent: false }
+    }
 }
 
 pub struct Observer {
@@ -78,7 +86,7 @@ impl Observer {
         };
         // One agent has the whole answer of these lists.
         let discover = if purpose == CatalogPurpose::Display { target.discover } else { Discover::Off };
-        let target = Target { agents: target.agents.clone(), discover };
+        let target = Target { discover, ..target.clone() };
         let mut observer = Self::new(&target, kind.screen, purpose)?;
         headless::set_grouping(&mut observer.model, kind, group);
         headless::set_filter(&mut observer.model, kind, filter.clone());
@@ -106,13 +114,16 @@ impl Observer {
         Self::new(target, Screen::Raft, CatalogPurpose::None)
     }
 
-    fn new(Target { agents, discover }: &Target, screen: Screen, purpose: CatalogPurpose) -> Result<Self> {
+    fn new(target: &Target, screen: Screen, purpose: CatalogPurpose) -> Result<Self> {
+        let Target { agents, discover, is_consistent } = target;
         let executor = Executor::new()?;
         let (sender, messages) = mpsc::channel(QUEUE_CAPACITY);
         let client = executor.block_on(async { Client::start(agents, purpose, &sender) })?;
+        // No request has been sent yet, since the executor runs only while it is awaited.
+        client.interest.send_modify(|interest| interest.is_consistent = *is_consistent);
         let addresses = agents.iter().map(|agent| agent.address.clone()).collect();
         let setup = Setup { addresses, discover: *discover, utc_offset_s: clock::utc_offset_s(), ..Setup::default() };
-        let model = headless::open(setup, screen, purpose);
+        let model = headless::open(setup, screen, purpose, *is_consistent);
         Ok(Self { executor, client, messages, model, seen: BTreeSet::new() })
     }
 

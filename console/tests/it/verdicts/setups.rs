@@ -49,11 +49,11 @@ impl ConsoleSetup {
             tls_server_name: Some(Production::SERVER_NAME.to_owned()),
             ..read_only(&format!("https://{}:8501", server.address))
         });
-        Self { name, host: Arc::clone(cluster.operator_host()), target: Target { agents: agents.collect(), discover } }
+        Self { name, host: Arc::clone(cluster.operator_host()), target: Target::new(agents.collect(), discover) }
     }
 
     fn one_address(name: &'static str, host: &Arc<Host>, address: &str) -> Self {
-        let target = Target { agents: vec![read_only(address)], discover: Discover::WithoutToken };
+        let target = Target::new(vec![read_only(address)], Discover::WithoutToken);
         Self { name, host: Arc::clone(host), target }
     }
 }

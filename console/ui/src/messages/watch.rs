@@ -27,6 +27,9 @@ pub struct CatalogWatch {
     pub registrations_at: Option<ServerKind>,
     #[serde(default)]
     pub purpose: CatalogPurpose,
+    /// Whether lists need consistent reads. Otherwise any server answers, also one that lags or is cut off.
+    #[serde(default)]
+    pub is_consistent: bool,
     /// The servers are HashiCorp's, so an event stream has nothing about Raft.
     #[serde(default)]
     pub has_foreign_servers: bool,

@@ -12,12 +12,13 @@ use crate::table::table_state::Grouping;
 const SIZE: (u16, u16) = (200, 60);
 
 /// Makes a model that asks for the data of a screen.
-pub fn open(setup: Setup, screen: Screen, purpose: CatalogPurpose) -> Model {
+pub fn open(setup: Setup, screen: Screen, purpose: CatalogPurpose, is_consistent: bool) -> Model {
     let mut model = Model::new(Setup { is_headless: true, ..setup });
     (model.width, model.height) = SIZE;
     model.place.screen = screen;
     model.cluster.event_log.view.has_routine = true;
     model.cluster.catalog_watch.purpose = purpose;
+    model.cluster.catalog_watch.is_consistent = is_consistent;
     model
 }
 

@@ -11,8 +11,9 @@ pub(crate) fn watch(model: &mut Model) -> Vec<Effect> {
     let has_foreign_servers =
         is_pushed && server_kind(model) == ServerKind::HashiCorp && !model.cluster.servers.is_empty();
     let registrations_at = shows_registrations(model.place.screen).then(|| server_kind(model));
-    let purpose = model.cluster.catalog_watch.purpose;
-    let mut watch = CatalogWatch { registrations_at, purpose, has_foreign_servers, ..CatalogWatch::default() };
+    let CatalogWatch { purpose, is_consistent, .. } = model.cluster.catalog_watch;
+    let mut watch =
+        CatalogWatch { registrations_at, purpose, is_consistent, has_foreign_servers, ..CatalogWatch::default() };
 
     for kind in ObjectKind::on(model.place.screen) {
         kind.extend_watch(model, &mut watch);

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use color_eyre::eyre::{Result, bail, eyre};
 use console_client::inquiry::completeness;
-use console_client::reach::quorum_check;
 use console_client::session::headless::{Observer, Target};
 use console_config::options::Options;
 use console_platform::clock;
+use console_ui::messages::Source;
 use console_ui::messages::object::RowId;
 use console_ui::model::Model;
 use console_ui::model::export::{self, Format};
@@ -23,6 +23,7 @@ use console_ui::update::headless;
 use serde_json::Value;
 use shared_lists::field::usual_names;
 use shared_lists::filter::first_term;
+use shared_lists::value::Value as Cell;
 
 use super::{State, disconnection};
 use crate::{replay, tables};
@@ -98,13 +99,8 @@ impl RowCondition {
             return Ok((false, cause));
         }
         self.pause = PAUSE_MIN;
-        let client = observer.http()?;
-        // Lists are read from any server, and one that is cut off keeps answering with its old rows.
-        if self.kind.is_replicated()
-            && let Err(unconfirmed) = observer.block_on(quorum_check::confirm_leader(&client))
-        {
-            return Ok((false, unconfirmed.to_string()));
-        }
+        // A server that lags or is cut off would answer with its old rows.
+        let target = &Target { is_consistent: self.kind.is_replicated(), ..target.clone() };
         let began = clock::now();
         let listed = match tables::read(target, self.kind, self.verb, &self.recordings, &self.needs()?, None) {
             Ok(listed) => listed,
@@ -118,26 +114,57 @@ impl RowCondition {
         if !listed.is_whole {
             return Ok((false, format!("a part of the {name} could not be read")));
         }
-        let is_filtered = listed.model.is_filtered_by_acls(self.kind);
-        let reading = self.judge(listed.model)?;
         // A hidden row can only help to reach a lower limit, but it may break any other.
         let needs_all_rows = !self.is_partial && (self.all.is_some() || *self.count.end() < usize::MAX);
-        let advice = "use a token that reads all, or add --partial to judge only the rows that this one reads";
-        if needs_all_rows && is_filtered {
-            bail!("ACLs hide some {name}, which may be in the way; {advice}");
-        }
-        let holds = self.count.contains(&reading.admitted.len()) && reading.failing.is_empty();
-        if needs_all_rows && observer.model.cluster.may_hide_catalog() {
-            match observer.block_on(completeness::may_hide_rows_silently(&client)) {
-                Ok(false) => {}
-                Ok(true) => bail!("ACLs may hide some {name}, which may be in the way; {advice}"),
+        let mut gap = self.gap(&listed.model);
+        let mut reading = self.judge(listed.model)?;
+        if needs_all_rows && gap.is_none() && observer.model.cluster.may_hide_catalog() {
+            let identity = observer.model.cluster.agent().and_then(|agent| agent.identity.as_ref());
+            let version = identity.map(|identity| identity.version.as_str());
+            match observer.block_on(completeness::may_hide_rows_silently(&observer.http()?, self.kind.id, version)) {
+                Ok(may_hide) => gap = may_hide.then(|| format!("ACLs may hide some {name} from this token")),
                 Err(error) => return Ok((false, error.to_string())),
             }
         }
-        let note = if is_filtered { "; ACLs hide rows from this token" } else { "" };
+        if needs_all_rows && let Some(gap) = &gap {
+            bail!("more rows may be in the way: {gap}; add --partial to judge only those that can be read");
+        }
+        if needs_all_rows && let Some(field) = self.unknown_value(&mut reading.model)? {
+            return Ok((false, format!("{name}: the field {field} is unknown for some; --partial judges the others")));
+        }
+        let holds = self.count.contains(&reading.admitted.len()) && reading.failing.is_empty();
+        let note = gap.map(|gap| format!("; {gap}")).unwrap_or_default();
         let state = format!("{name}: {}{note}", self.progress(&reading));
         self.last = Some(reading);
         Ok((holds, state))
+    }
+
+    /// Describes why the list is known to be incomplete, if it is.
+    fn gap(&self, model: &Model) -> Option<String> {
+        let joined = self.kind.required_sources(model).filter_map(|source| match source {
+            Source::List(id) => Some(ObjectKind::of(id)),
+            _ => None,
+        });
+        if joined.chain([self.kind]).any(|kind| model.is_filtered_by_acls(kind)) {
+            return Some(format!("ACLs hide some {} or their fields from this token", self.verb.name));
+        }
+        // The remark of a history says that a part of it is missing.
+        if self.kind.is_replicated() { None } else { (self.verb.remark)(model).map(str::to_owned) }
+    }
+
+    /// A field of `--filter` that is unknown in some row, which the filter may therefore reject wrongly.
+    fn unknown_value(&self, model: &mut Model) -> Result<Option<&'static str>> {
+        let Some(list) = self.kind.list else { return Ok(None) };
+        let filter = list.settings(model).filter.clone();
+        headless::set_filter(model, self.kind, Filter::default());
+        let unknown = {
+            let values = list.field_values(model);
+            let is_unknown = |field: usize| (0..list.len(model)).any(|at| matches!(values(at, field), Cell::Unknown));
+            (0..filter.fields().len()).find(|field| filter.names(*field) && is_unknown(*field))
+        };
+        let name = unknown.and_then(|field| filter.fields()[field].names.first().copied());
+        tables::set_filter(model, self.kind, "--filter", filter)?;
+        Ok(name)
     }
 
     /// The rows that are in the way as a table under a heading, or nothing.
@@ -163,6 +190,10 @@ impl RowCondition {
 
     fn judge(&self, mut model: Model) -> Result<Reading> {
         let matching = self.all.as_ref().map(|all| self.select(&mut model, "--all", all)).transpose()?;
+        // In services, such a term chooses the instances that are counted, so that one of them would satisfy it.
+        if matching.is_some() && model.cluster.services.selection.is_some() {
+            bail!("--all of services takes no field of instances; use console wait instances");
+        }
         let admitted = self.select(&mut model, "--filter", &self.filter)?;
         let failing = matching.map(|matching| positions_outside(&admitted, &matching)).unwrap_or_default();
         Ok(Reading { model, admitted, failing })
