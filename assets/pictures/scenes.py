@@ -87,8 +87,9 @@ def rollout(cluster: Shop) -> str:
             cluster.put("catalog/register", node | {"Service": service, "Check": check})
         with connected(cluster, 15) as terminal:
             terminal.run("checkout")
+            terminal.shows("▸. checkout +30")
+            terminal.press("Enter")
             terminal.shows("Instances of checkout +30")
-            terminal.press("Enter", "z")
             terminal.run("group meta.version")
             return terminal.picture(r"2\.4\.0 +21 of 30", r"2\.4\.1 +9 of 30 .* 8 passing  1 critical")
     finally:
