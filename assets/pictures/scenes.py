@@ -187,7 +187,7 @@ def locks(cluster: Shop) -> str:
     for node in ((HEALTHY_NODE, FOLLOWER) * 10)[:19]:
         cluster.put(f"session/destroy/{acquire('service/scheduler/leader', 'scheduler', node)}", "")
     acquire("service/scheduler/leader", "scheduler", FOLLOWER)
-    with connected(cluster, 12) as terminal:
+    with connected(cluster, 15) as terminal:
         terminal.run("locks")
         return terminal.picture("service/scheduler/leader .*scheduler .* 19 ")
 
