@@ -224,9 +224,12 @@ def scripts(cluster: Shop) -> str:
 
 
 def zones(cluster: Shop) -> str:
-    with cluster.shell(30) as terminal:
-        terminal.enter("console impact --group zone")
-        return terminal.picture("zone eu-west-1c", "payments-api loses its last", r"\n\$ *\n")
+    with connected(cluster, 30) as terminal:
+        terminal.press("2")
+        terminal.run("group zone")
+        terminal.shows("eu-west-1c")
+        terminal.press("i")
+        return terminal.picture("if these 3 nodes fail", "the quorum holds", "payments-api", "is released")
 
 
 def apply(cluster: Shop) -> str:

@@ -31,7 +31,7 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         count => t!("   if these {count} nodes fail", count),
     };
     let title = vec![piece(t!("Impact"), scene.theme.part(Part::Strong)), piece(subject, scene.theme.part(Part::Text))];
-    let mut sections = vec![lines(scene), loss_of_nodes(&DialogView::new(scene, area), &nodes)];
+    let mut sections = vec![lines(scene, &nodes), loss_of_nodes(&DialogView::new(scene, area), &nodes)];
     // The table of the quorum is the answer only for one server.
     if !scene.model.cluster.servers.iter().any(|row| nodes == [row.node.as_str()]) {
         sections.reverse();
@@ -55,7 +55,7 @@ fn loss_of_nodes(view: &DialogView<'_>, nodes: &[&str]) -> Vec<Line> {
     std::iter::once(heading).chain(effects.iter().flat_map(|(mark, text)| view.marked(*mark, text))).collect()
 }
 
-fn lines(scene: Scene<'_>) -> Vec<Vec<Piece<'static>>> {
+fn lines(scene: Scene<'_>, nodes: &[&str]) -> Vec<Vec<Piece<'static>>> {
     let model = scene.model;
     let theme = scene.theme;
     let text = theme.part(Part::Text);
@@ -63,14 +63,14 @@ fn lines(scene: Scene<'_>) -> Vec<Vec<Piece<'static>>> {
     if model.cluster.impacts.is_empty() {
         return vec![vec![piece(t!("the voters are unknown"), faint)]];
     }
-    let selected = model.selected_node();
+    let selected = if let [node] = nodes { Some(*node) } else { None };
     let names = model.cluster.impacts.iter().map(|impact| wording::lost(&impact.lost));
     let widths = names.map(|name| text_width::of(&short_names::without_domain(model, name, scene.ellipsis())));
     let name_width = widths.max().unwrap_or(0).clamp(8, 24);
     let mut lines = vec![vec![piece(format!("  {:name_width$}   LEFT  NEED  THEN", "CRASH OF"), faint)]];
     for impact in &model.cluster.impacts {
         let (mark, words) = wording::consequence(impact);
-        let is_selected = selected.as_deref().is_some_and(|node| impact.is_of(node));
+        let is_selected = selected.is_some_and(|node| impact.is_of(node));
         let star = if impact.leader { theme.glyph(Mark::Leader) } else { " " };
         let name =
             short_names::fit_name(model, &wording::lost(&impact.lost), name_width, scene.ellipsis()).into_owned();
@@ -84,7 +84,7 @@ fn lines(scene: Scene<'_>) -> Vec<Vec<Piece<'static>>> {
             piece(format!("{} {words}", theme.glyph(mark)), theme.mark(mark)),
         ]);
     }
-    let cost = selected.as_deref().and_then(|node| impact::leaving(&model.cluster.servers, node, false));
+    let cost = selected.and_then(|node| impact::leaving(&model.cluster.servers, node, false));
     if let (Some(node), Some(cost)) = (selected, cost) {
         let after = cost.after;
         let (mark, words) = if cost.is_lost {

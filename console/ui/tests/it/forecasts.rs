@@ -151,9 +151,9 @@ fn dialog_and_overlay_ask_for_the_joint_effect() {
 
 #[test]
 fn several_nodes_show_the_quorum_also_if_it_holds() {
-    let mut scenario = marked(&["db-1", "srv-2"]);
+    let mut scenario = marked(&["db-1", "srv-3"]);
     scenario.press("i");
-    assert_shows(&mut scenario, &["if these 2 nodes fail", "the quorum holds: voters up: "]);
+    assert_shows(&mut scenario, &["if these 2 nodes fail", "the quorum holds: voters up: 2, needed: 2"]);
 }
 
 #[test]
