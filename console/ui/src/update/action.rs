@@ -43,18 +43,10 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
     {
         return effects;
     }
-    let is_grouped = model.focused().list.is_some_and(|list| list.settings(model).grouped_by().is_some());
+    if let Some(effects) = among_groups(model, action) {
+        return effects;
+    }
     match action {
-        _ if is_grouped && model.activity.dialog.is_none() && needs_row(action) => {
-            return status::reject(model, Refusal::Grouped.to_string());
-        }
-        Action::Impact if is_grouped && let Err(refusal) = Marks::OF_NODES.check(model) => {
-            return status::reject(model, refusal.to_string());
-        }
-        Action::Open if is_grouped => {
-            show(model, Overlay::None);
-            groups::open(model);
-        }
         Action::Show(Screen::Changes) => crate::subjects::events::kind::show_changes(model),
         Action::Show(screen) => navigation::show_screen(model, screen),
         Action::ShowCompare => {
@@ -134,6 +126,23 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
         Action::Redraw => return vec![Effect::Redraw],
     }
     Vec::new()
+}
+
+/// Opens the selected group, and refuses the actions that would reach a hidden row. Returns `None` for other actions,
+/// and if the focused pane shows rows.
+fn among_groups(model: &mut Model, action: Action) -> Option<Vec<Effect>> {
+    model.focused().list?.settings(model).grouped_by()?;
+    let refusal = match action {
+        Action::Open => {
+            show(model, Overlay::None);
+            groups::open(model);
+            return Some(Vec::new());
+        }
+        Action::Impact => Marks::OF_NODES.check(model).err()?,
+        _ if model.activity.dialog.is_none() && needs_row(action) => Refusal::Grouped,
+        _ => return None,
+    };
+    Some(status::reject(model, refusal.to_string()))
 }
 
 /// Whether an action refers to the selected row or to the columns, neither of which a pane with groups shows. The
