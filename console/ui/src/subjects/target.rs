@@ -16,8 +16,9 @@ use crate::model::actions::{Refusal, Title, marks};
 use crate::model::kind::ObjectKind;
 use crate::model::kind::object::ServiceInstance;
 use crate::subjects::catalog::all_instances::{ALL_INSTANCES, InstanceRow};
+use crate::subjects::catalog::nodes::without_agent;
 use crate::subjects::instances::kind::INSTANCES;
-use crate::subjects::members::kind::MEMBERS;
+use crate::subjects::members::kind::{MEMBERS, selected_location};
 use crate::subjects::raft::kind::{SERVERS, selected_row};
 
 /// The marked nodes of the focused list, or else the node of its selected row.
@@ -31,6 +32,15 @@ pub(crate) fn nodes(model: &Model) -> Vec<String> {
         return keys;
     }
     model.cluster.servers.iter().filter(|row| keys.contains(&row.id)).map(|row| row.name().to_owned()).collect()
+}
+
+/// The nodes whose loss `i` shows. A zone of Members also takes its nodes without an agent with it.
+pub(crate) fn lost_nodes(model: &Model) -> Vec<String> {
+    let mut lost = nodes(model);
+    if let Some(filter) = selected_location(model) {
+        lost.extend(without_agent(model, &filter).map(|node| node.node.clone()));
+    }
+    lost
 }
 
 pub(crate) fn lists_instances(kind: &ObjectKind) -> bool {

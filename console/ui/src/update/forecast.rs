@@ -12,7 +12,7 @@ use crate::subjects::target;
 
 fn wanted(model: &Model) -> Option<Change> {
     if model.place.overlay == Overlay::Impact && model.past.is_none() {
-        let nodes = target::nodes(model);
+        let nodes = target::lost_nodes(model);
         return (!nodes.is_empty()).then(|| Change::loss_of(nodes));
     }
     model.form()?.action.get().change(model)

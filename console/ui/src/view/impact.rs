@@ -24,7 +24,7 @@ use crate::widget::{Piece, piece};
 const NAMED_MAX: usize = 12;
 
 pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
-    let nodes = target::nodes(scene.model);
+    let nodes = target::lost_nodes(scene.model);
     let nodes: Vec<&str> = nodes.iter().map(String::as_str).collect();
     let subject = match nodes.len() {
         0 | 1 => t!("   if a server fails").to_owned(),

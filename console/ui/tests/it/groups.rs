@@ -191,6 +191,18 @@ fn an_action_takes_the_rows_of_the_group_and_never_a_hidden_row() {
 }
 
 #[test]
+fn the_impact_of_a_zone_includes_its_nodes_without_an_agent() {
+    let mut scenario = with_zones();
+    let nodes = [("srv-1", "a"), ("mainframe", "a"), ("tape", "b")];
+    let nodes = nodes.map(|(node, zone)| json!({"Node": node, "Meta": {"zone": zone}}));
+    scenario.polled(600_001, fixture::listed(&CATALOG_NODES, &json!(nodes)));
+    scenario.press("2");
+    group_by(&mut scenario, "zone");
+    scenario.press("i");
+    assert_shows(&mut scenario, &["if these 2 nodes fail", "after a crash of srv-1, mainframe:"]);
+}
+
+#[test]
 fn the_impact_is_never_that_of_a_hidden_row() {
     let mut scenario = fixture::three();
     scenario.press("1 tab");

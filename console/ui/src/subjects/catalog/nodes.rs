@@ -8,6 +8,7 @@ use shared_cluster::mark::Mark;
 use shared_events::{MemberStatus, Pool};
 use shared_i18n::t;
 use shared_lists::field::Row;
+use shared_lists::filter::Filter;
 use shared_lists::rows::node::{NodeRow, Presence, Registration};
 
 use crate::messages::field::Field;
@@ -107,6 +108,15 @@ impl Resource for Node {
 pub(crate) fn find<'a>(model: &'a Model, name: &str) -> Option<&'a Node> {
     let nodes = model.cluster.resources.rows::<Node>();
     nodes.binary_search_by(|it| it.node.as_str().cmp(name)).ok().map(|at| &nodes[at])
+}
+
+/// The nodes without an agent that a filter admits.
+pub(crate) fn without_agent<'a>(model: &'a Model, filter: &str) -> impl Iterator<Item = &'a Node> + use<'a> {
+    let filter = Filter::of::<NodeRow<'_>>(filter);
+    model.cluster.resources.rows::<Node>().iter().filter(move |node| {
+        let row = listed(model, node);
+        matches!(row.presence, Presence::NoAgent) && filter.admits(&row)
+    })
 }
 
 /// The node with what gossip knows about its agent.

@@ -24,7 +24,6 @@ use crate::messages::json_request::JsonRequest;
 use crate::messages::object::ObjectRef;
 use crate::messages::{KindId, Screen, Source};
 use crate::model::Model;
-use crate::model::kind::ObjectKind;
 use crate::model::kind::column::{Column, shared_column};
 use crate::model::kind::key_set::KeySet;
 use crate::model::kind::lists::{List, Rows};
@@ -32,6 +31,7 @@ use crate::model::kind::object::{Location, Scope};
 use crate::model::kind::pane::PaneSpec;
 use crate::model::kind::row_filter::Definition;
 use crate::model::kind::verb::ListVerb;
+use crate::model::kind::{ObjectKind, groups};
 use crate::subjects::catalog::nodes::{self, CATALOG_NODES};
 use crate::table::table_state::TableState;
 
@@ -80,10 +80,7 @@ pub static MEMBERS: ObjectKind = ObjectKind {
         missing_permission: |model| model.cluster.sees_no_members().then_some("node:read"),
         // The members matter most during an outage, in which the catalog may not answer.
         optional_sources: &[Source::Coordinates, Source::Registrations, Source::Checks, CATALOG],
-        asked_source: |model| {
-            let fields = [NodeRow::META.field, NodeRow::ZONE.field, NodeRow::REGION.field];
-            MemberRows.asks_for(model, &fields).then_some(CATALOG)
-        },
+        asked_source: |model| asks_for_location(model).then_some(CATALOG),
         extra_columns: &["build", "protocol"],
         ..ListVerb::new(
             "members",
@@ -101,6 +98,19 @@ pub static MEMBERS: ObjectKind = ObjectKind {
     },
     ..ObjectKind::new(KindId::Members, Screen::Members, || t!("members"))
 };
+
+/// Whether the filter or the grouping names a field that only the catalog has.
+fn asks_for_location(model: &Model) -> bool {
+    MemberRows.asks_for(model, &[NodeRow::META.field, NodeRow::ZONE.field, NodeRow::REGION.field])
+}
+
+/// The filter of the selected group, if that is a place such as a zone, and no marks replace it.
+pub(crate) fn selected_location(model: &Model) -> Option<String> {
+    let is_chosen = model.focused() == &MEMBERS && MemberRows.marked_ids(model).is_empty();
+    let group = groups::selected(model, &MEMBERS).filter(|_| is_chosen && asks_for_location(model))?;
+    let settings = MemberRows.settings(model);
+    Some(group.filter(settings.grouped_by()?, &settings.filter.text))
+}
 
 struct MemberRows;
 
