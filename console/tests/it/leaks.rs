@@ -222,7 +222,7 @@ fn arguments(verb: &Verb, backup: &str) -> Option<Vec<String>> {
         (_, "DIR") => vec!["backups"],
         (_, "[SERVICE]") => vec!["shop"],
         (_, "ACCESSOR WHAT") => vec![LIMITED_ACCESSOR, "key:read", "app/url"],
-        (_, "NODE...") => vec!["far"],
+        (_, "[NODE...]") => vec!["far"],
         (_, "PERMISSION") => vec!["key:read", "app/url"],
         (_, "NAME [TYPE]") => vec!["shop.service.consul"],
         (_, "[FOLDER/] TEXT") => vec!["zq"],

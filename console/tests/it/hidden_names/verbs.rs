@@ -52,7 +52,7 @@ fn arguments(verb: &Verb, directory: &str, accessor: &str) -> Option<String> {
         (_, "DIR") => format!("{directory}/export"),
         (_, "[SERVICE]") => "a-qzservicea".to_owned(),
         (_, "ACCESSOR WHAT") => format!("{accessor} key:read a-qzkeya"),
-        (_, "NODE...") => "c-client a-qznodea".to_owned(),
+        (_, "[NODE...]") => "c-client a-qznodea".to_owned(),
         (_, "PERMISSION") => "key:read a-qzkeya".to_owned(),
         (_, "NAME [TYPE]") => "a-qzservicea.service.consul".to_owned(),
         (_, "[FOLDER/] TEXT") => "qz".to_owned(),
