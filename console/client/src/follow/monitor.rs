@@ -50,7 +50,7 @@ const POLLED_PATHS: &[&str] = &[
     "/v1/status/peers",
 ];
 /// The prefixes of the polled paths that end in a name, such as that of a service, a session or another node.
-const POLLED_PREFIXES: &[&str] = &["/v1/health/service/", "/v1/session/info/", "/v1/node/"];
+const POLLED_PREFIXES: &[&str] = &["/v1/acl/policy/", "/v1/health/service/", "/v1/session/info/", "/v1/node/"];
 
 /// Selects the log lines to report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
