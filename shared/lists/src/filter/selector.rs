@@ -41,7 +41,7 @@ impl Selector {
     }
 
     /// The values of the groups that a row belongs to: one for each of its tags or pairs, and otherwise exactly one.
-    /// Of several fields with one name the first counts, and for a key the first that has it.
+    /// The first field with this name counts, and for a key the first that has it.
     pub fn groups<'a>(&self, values: Values<'_, 'a>) -> Vec<Value<'a>> {
         if let Some(key) = &self.key {
             let found = self.fields.iter().find_map(|at| of_key(values(*at), key));
