@@ -1,6 +1,7 @@
 //! The screens and dialogs with the names and numbers of a production cluster.
 
 use console_fixture::{self as fixture, Scenario};
+use console_ui::messages::{Action, Msg};
 
 use crate::screens::check;
 
@@ -22,6 +23,16 @@ fn screens_and_dialogs_fit_a_small_terminal() {
 #[test]
 fn screens_use_a_large_terminal() {
     check("shop", shop, &["1", "2", "3", "4", "6"], (120, 35));
+}
+
+#[test]
+fn the_recovery_has_the_log_positions_beside_long_names() {
+    for width in 80..=130 {
+        let mut scenario = shop();
+        scenario.send(Msg::Action(Action::Recovery));
+        let screen = scenario.screen(width, 36);
+        assert!(screen.contains("TERM  LAST LOG"), "{screen}");
+    }
 }
 
 #[test]

@@ -19,6 +19,9 @@ use crate::widget::{Piece, piece};
 
 type Line = Vec<Piece<'static>>;
 
+/// The width of the table of voters without their names. The IDs give way to the log positions.
+const WIDTH_WITH_IDS: usize = 85;
+
 pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let plan = Plan::of(scene.model);
     let view = RecoveryView { scene, plan: &plan, columns: usize::from(area.width.min(WIDTH_MAX)).saturating_sub(4) };
@@ -116,7 +119,7 @@ impl RecoveryView<'_> {
         let model = self.scene.model;
         let theme = self.scene.theme;
         let name_width = self.plan.rows.iter().map(|row| text_width::of(row.name())).max().unwrap_or(4).clamp(4, 16);
-        let shows_ids = self.columns >= 80;
+        let shows_ids = self.columns >= name_width + WIDTH_WITH_IDS;
         let id_header = if shows_ids { format!("{:37}", "ID") } else { String::new() };
         let mut lines = vec![vec![
             self.faint(format!("  {:name_width$} {id_header}{:22}{:8} TERM  LAST LOG", "NODE", "ADDRESS", "STATE")),
