@@ -145,6 +145,25 @@ fn other_names_are_asked_of_the_recursor_and_ours_are_not() {
 }
 
 #[test]
+fn ds_is_asked_of_the_recursor_for_the_domain_and_for_no_name_below_it() {
+    simulate!();
+    Runtime::new().expect("a runtime").block_on(async {
+        let served = serve(settings(&[recursor(Manner::Fails(ResponseCode::NXDomain))])).await;
+        for name in ["web1.node.consul", "web.service.consul", "service.consul"] {
+            let response = questions(&format!("{name} DS")).into_iter().next().unwrap().of(served.addr);
+            assert_eq!(lines(&response)[0], OURS, "{name}");
+            assert!(lines(&response).iter().all(|line| !line.starts_with("answer")), "{name}");
+        }
+        assert_eq!(served.handle.counters().recursed(), 0);
+        for asked in questions("consul DS; example.com DS") {
+            asked.of(served.addr);
+        }
+        assert_eq!(served.handle.counters().recursed(), 2);
+        assert!(served.tasks.end(Duration::from_secs(5)).await, "the tasks did not end");
+    });
+}
+
+#[test]
 fn recursors_are_asked_in_turn_until_one_knows() {
     simulate!();
     Runtime::new().expect("a runtime").block_on(async {
@@ -319,7 +338,7 @@ web.service.consul A; warned.service.consul A; six.service.consul SRV; dotted.se
 allcrit.service.consul A; svcaddr.service.consul SRV; chained.service.consul A; chained.service.consul SRV
 chained.service.consul A 4096; chained.node.consul A; chained.node.consul A noedns; chained.service.consul A noedns
 chained.service.consul SRV noedns; chained.service.consul A 512; chained.service.consul A tcp; chained.node.consul A tcp
-consul DS; web.service.consul DS; nxd.service.consul A; nxd.service.consul SRV; failing.service.consul A";
+consul DS; nxd.service.consul A; nxd.service.consul SRV; failing.service.consul A";
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a real Consul"]

@@ -97,8 +97,13 @@ impl Zone {
 
     /// Whether a name found in the catalog is in one of the domains.
     pub(super) fn contains(&self, text: &str) -> bool {
-        let name = Name::from_parts(&[text]).map(|name| name.to_lowercase());
-        name.is_some_and(|name| self.strip_domain(&name.labels_as_text()).is_some_and(|rest| !rest.is_empty()))
+        Name::from_parts(&[text]).is_some_and(|name| self.is_subdomain(&name))
+    }
+
+    /// Whether a name is below one of the domains.
+    pub(super) fn is_subdomain(&self, name: &Name) -> bool {
+        let name = name.to_lowercase();
+        self.strip_domain(&name.labels_as_text()).is_some_and(|rest| !rest.is_empty())
     }
 
     pub(super) fn parse(&self, name: &Name, record_type: RecordType) -> Lookup {

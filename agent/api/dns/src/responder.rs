@@ -145,8 +145,8 @@ impl Responder {
         self.counters.questions.fetch_add(1, Ordering::Relaxed);
         let live = self.live.load_full();
         let local = match request.record_type {
-            // DS records of a zone are in its parent zone.
-            RecordType::DS if live.has_recursors() => None,
+            // The DS records of the domain itself are in its parent zone.
+            RecordType::DS if live.has_recursors() && !self.zone.is_subdomain(&request.name) => None,
             _ => self.answer(&live, request, Origin { client: client.ip(), transport }, ALIAS_DEPTH_MAX).await,
         };
         let is_local = local.is_some();
