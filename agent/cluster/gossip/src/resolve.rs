@@ -29,7 +29,7 @@ pub(super) async fn resolve(text: &str, default_port: u16) -> Result<Vec<SocketA
             cause: LookupError::NoSuchHost,
         });
     }
-    let found = match resolver::lookup(host, port).await {
+    let found = match resolver::lookup_all(host, port).await {
         Ok(found) => found,
         Err(cause) => return Err(ResolveError::Lookup { host: host.to_owned(), server: name_server().await, cause }),
     };

@@ -3,6 +3,7 @@
 //! That call cannot be cancelled, and may block for long, so each has a thread that no other work shares.
 
 use std::env;
+use std::sync::Arc;
 use std::time::Duration;
 
 use dns_lookup::{AddrInfoHints, LookupErrorKind, SockType};
@@ -17,12 +18,18 @@ use crate::scope::{self, PerAgent};
 const SILENCE_MIN: Duration = Duration::from_secs(1);
 /// These variables change how the C library resolves names.
 const VARIABLES: [&str; 3] = ["LOCALDOMAIN", "RES_OPTIONS", "HOSTALIASES"];
+/// No lookup is repeated while this many threads are busy, so that the names of a dead zone do not take them all.
+const BUSY_THREADS: usize = 64;
 
-static THREADS: PerAgent<Semaphore> = PerAgent::new(|| Semaphore::new(RESOLVER_THREADS.max()));
+static THREADS: PerAgent<Arc<Semaphore>> = PerAgent::new(|| Arc::new(Semaphore::new(RESOLVER_THREADS.max())));
 
 /// Whether the files in `/etc` do not tell how this process resolves names.
 pub(super) fn is_required() -> bool {
     cfg!(not(target_os = "linux")) || VARIABLES.iter().any(|name| env::var_os(name).is_some())
+}
+
+pub(super) fn has_spare_threads() -> bool {
+    RESOLVER_THREADS.max() - THREADS.available_permits() < BUSY_THREADS
 }
 
 pub(super) async fn lookup(host: &str) -> Answer {
@@ -30,10 +37,14 @@ pub(super) async fn lookup(host: &str) -> Answer {
         metrics::counter!("quorate.resolver.over_limit").increment(1);
         RESOLVER_THREADS.reached();
     }
-    let _permit = THREADS.acquire().await;
+    let permit = Arc::clone(&THREADS).acquire_owned().await;
     let (sender, answer) = oneshot::channel();
     let host = host.to_owned();
-    let call = move || drop(sender.send(getaddrinfo(&host)));
+    let call = move || {
+        drop(sender.send(getaddrinfo(&host)));
+        // The thread outlives a lookup that is dropped.
+        drop(permit);
+    };
     scope::spawn_thread("resolver", call).map_err(|_| LookupError::ServerFailure)?;
     answer.await.unwrap_or(Err(LookupError::ServerFailure))
 }

@@ -2,39 +2,37 @@
 //!
 //! As in Go, the agent reads `nsswitch.conf`, `hosts` and `resolv.conf` itself, so that a lookup that waits for a name
 //! server holds no thread. The C library is called only where these files ask for something else.
+//! `assets/conformance/lookups` compares the results with those of Go.
 
 mod address_order;
 mod c_library;
+mod coalescing;
+mod exchange;
+mod ip_literal;
 mod name_servers;
+mod resolv_conf;
 mod silent_servers;
 mod system_files;
 
-use std::collections::HashMap;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use futures_util::future::BoxFuture;
 use shared_api::conditions::Kind;
-use tokio::sync::watch;
 use tokio::time::timeout;
 
+pub use self::exchange::Response;
 pub use self::name_servers::{NameServers, QueryError};
 pub use self::silent_servers::SilentServers;
 use self::system_files::{Source, SystemFiles};
 use crate::conditions;
-use crate::scope::PerAgent;
-use crate::tasks::Tasks;
 
 /// Above the 30 seconds that three silent name servers take by default.
 const WAIT_MAX: Duration = Duration::from_secs(60);
-
-/// The answer to each lookup in progress, which all callers with that name share.
-static FLIGHTS: PerAgent<Mutex<HashMap<String, watch::Receiver<Option<Answer>>>>> = PerAgent::new(Mutex::default);
-/// A lookup outlives its callers. If those give up before a name server's time is over, nobody else would notice that
-/// it is silent.
-static LOOKUPS: PerAgent<Tasks> = PerAgent::new(Tasks::new);
+/// Consul: the time after which a join stops waiting for a name server's TCP port.
+const TCP_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// Why a name has no address, in Go's words.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -60,17 +58,36 @@ impl From<LookupError> for io::Error {
 type Answer = Result<Vec<SocketAddr>, LookupError>;
 
 pub async fn lookup(host: &str, port: u16) -> Answer {
-    if let Ok(ip) = host.parse::<IpAddr>() {
-        return Ok(vec![SocketAddr::new(ip, port)]);
+    if let Some(address) = ip_literal::parse(host, port) {
+        return Ok(vec![address]);
     }
-    let mut flight = join_flight(host);
-    match timeout(WAIT_MAX, flight.wait_for(Option::is_some)).await {
-        Ok(landed) => with_port(landed.ok().and_then(|it| it.clone()).unwrap_or(Err(LookupError::ServerFailure)), port),
-        Err(_) => {
-            report(|| format!("lookup {host}: {}", LookupError::Timeout));
-            Err(LookupError::Timeout)
+    let Ok(answer) = timeout(WAIT_MAX, coalescing::lookup(host, resolve)).await else {
+        report(|| format!("lookup {host}: {}", LookupError::Timeout));
+        return Err(LookupError::Timeout);
+    };
+    with_port(answer, port)
+}
+
+/// Like [`lookup`], for a caller that needs every address. Tries TCP first, since name servers such as Consul's trim
+/// their answers over UDP without marking them as truncated.
+pub fn lookup_all(host: &str, port: u16) -> BoxFuture<'_, Answer> {
+    Box::pin(async move {
+        match addresses_over_tcp(host).await {
+            Some(found) => with_port(Ok(address_order::sorted(found)), port),
+            None => lookup(host, port).await,
         }
+    })
+}
+
+async fn addresses_over_tcp(host: &str) -> Option<Vec<SocketAddr>> {
+    if c_library::is_required() || ip_literal::parse(host, 0).is_some() {
+        return None;
     }
+    let files = SystemFiles::current().await;
+    if !files.is_left_to_dns(host) {
+        return None;
+    }
+    timeout(TCP_WAIT_MAX, files.name_servers.addresses_over_tcp(host)).await.ok()?
 }
 
 /// Like [`lookup`], for a caller that has a thread of its own.
@@ -102,42 +119,16 @@ pub fn http_client() -> reqwest::ClientBuilder {
     reqwest::Client::builder().dns_resolver(Arc::new(ForHttp))
 }
 
-/// Ends the sharing of a lookup when dropped, also with its runtime.
-struct Flight {
-    host: String,
-}
-
-impl Drop for Flight {
-    fn drop(&mut self) {
-        FLIGHTS.lock().remove(&self.host);
-    }
-}
-
-fn join_flight(host: &str) -> watch::Receiver<Option<Answer>> {
-    let mut flights = FLIGHTS.lock();
-    if let Some(answer) = flights.get(host) {
-        return answer.clone();
-    }
-    let (sender, answer) = watch::channel(None);
-    flights.insert(host.to_owned(), answer.clone());
-    drop(flights);
-    let flight = Flight { host: host.to_owned() };
-    LOOKUPS.spawn("lookup", async move {
-        let answer = resolve(&flight.host).await;
-        drop(flight);
-        sender.send_replace(Some(answer));
-    });
-    answer
-}
-
-async fn resolve(host: &str) -> Answer {
-    if !c_library::is_required() {
-        let files = SystemFiles::current().await;
-        if let Some(sources) = files.sources_for(host) {
-            return ask_in_turn(&files, &sources, host).await;
+fn resolve(host: &str) -> BoxFuture<'_, Answer> {
+    Box::pin(async move {
+        if !c_library::is_required() {
+            let files = SystemFiles::current().await;
+            if let Some(sources) = files.sources_for(host) {
+                return ask_in_turn(&files, &sources, host).await;
+            }
         }
-    }
-    c_library::lookup(host).await
+        c_library::lookup(host).await
+    })
 }
 
 async fn ask_in_turn(files: &SystemFiles, sources: &[Source], host: &str) -> Answer {

@@ -4,38 +4,27 @@
 //! spends a query's whole time on the first; and it does not notice a closed port.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
-use std::time::Duration;
+use std::net::SocketAddr;
 
-use hickory_proto::op::{Edns, Message, MessageType, Query, ResponseCode};
+use futures_util::future::join_all;
+use hickory_proto::op::{Message, Query, ResponseCode};
 use hickory_proto::rr::{Name, RecordType};
-use rand::RngExt;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::timeout;
 
-use super::address_order::unspecified_for;
-use super::report;
+use super::exchange::{Response, edns_query, over_tcp, over_udp, plain_query};
+use super::resolv_conf::{PORT, ResolvConf};
 use super::silent_servers::SilentServers;
+use super::{ip_literal, report};
 use crate::clock;
 use crate::scope::PerAgent;
-
-const PORT: u16 = 53;
-/// The size of UDP responses that queries announce with `options edns0`. It fits into any packet of IPv6.
-const UDP_PAYLOAD_BYTES: u16 = 1_232;
-/// Some servers send more than they were asked for.
-const UDP_BUFFER_BYTES: usize = 4_096;
 
 static SILENT: PerAgent<SilentServers> = PerAgent::new(SilentServers::default);
 
 #[derive(Clone, Debug)]
 pub struct NameServers {
-    /// At least one.
-    addresses: Vec<SocketAddr>,
-    search_domains: Vec<String>,
-    options: resolv_conf::Config,
+    pub(super) conf: ResolvConf,
 }
 
 /// Why no name server has answered a query. It is the error of the last one.
@@ -55,6 +44,8 @@ enum Cause {
     Code(ResponseCode),
     #[error("lame referral")]
     Referral,
+    #[error("cannot unmarshal DNS message")]
+    Malformed,
     #[error(transparent)]
     Io(#[from] io::Error),
 }
@@ -66,49 +57,65 @@ impl QueryError {
 }
 
 impl NameServers {
-    pub(super) fn new(config: &resolv_conf::Config, own_name: &str) -> Self {
-        let mut search_domains: Vec<_> = config.get_last_search_or_domain().cloned().collect();
-        if search_domains.is_empty() {
-            search_domains.extend(own_name.split_once('.').map(|(_, domain)| domain.to_owned()));
-        }
-        let address = |server| SocketAddr::new(IpAddr::from(server), PORT);
-        let addresses = config.get_nameservers_or_local().into_iter().map(address).collect();
-        Self { addresses, search_domains, options: config.clone() }
-    }
-
-    /// One name server, without search domains. `text` is an IP address, with or without a port.
+    /// One name server, without search domains. `text` is an IP address, with or without a zone and a port.
     pub fn at(text: &str) -> Option<Self> {
-        let address = text.parse().or_else(|_| text.parse().map(|ip| SocketAddr::new(ip, PORT))).ok()?;
-        Some(Self { addresses: vec![address], search_domains: Vec::new(), options: resolv_conf::Config::new() })
+        let with_port = || {
+            let (host, port) = text.rsplit_once(':')?;
+            ip_literal::parse(host.trim_matches(['[', ']']), port.parse().ok()?)
+        };
+        let server = ip_literal::parse(text, PORT).or_else(with_port)?;
+        Some(Self { conf: ResolvConf { servers: vec![server], ..ResolvConf::default() } })
     }
 
     /// The server that is asked first.
     pub fn first(&self) -> Option<SocketAddr> {
-        self.addresses.first().copied()
+        self.conf.servers.first().copied()
     }
 
-    pub(super) async fn addresses(&self, host: &str) -> Result<Vec<IpAddr>, QueryError> {
-        let types = if self.options.no_aaaa { &[RecordType::A][..] } else { &[RecordType::A, RecordType::AAAA] };
-        let responses = self.search(host, types).await?;
-        Ok(responses.iter().flat_map(|it| &it.answers).filter_map(|record| record.data.ip_addr()).collect())
+    pub(super) async fn addresses(&self, host: &str) -> Result<Vec<SocketAddr>, QueryError> {
+        let responses = self.search(host, self.address_types()).await?;
+        Ok(responses.iter().flat_map(Response::addresses).collect())
     }
 
-    /// Returns the responses with records of these types, for the first search domain that has any. The list is empty
-    /// only if the servers have denied each name.
-    pub async fn search(&self, host: &str, types: &[RecordType]) -> Result<Vec<Message>, QueryError> {
-        let is_one_at_a_time = self.options.single_request || self.options.single_request_reopen;
+    /// Asks only the first server, once. None after any failure, which is not reported: many networks close this port.
+    pub(super) async fn addresses_over_tcp(&self, host: &str) -> Option<Vec<SocketAddr>> {
+        let server = self.first()?;
+        for name in self.names_to_try(host) {
+            let mut found = Vec::new();
+            for kind in self.address_types() {
+                let question = Query::query(name.clone(), *kind);
+                let response = over_tcp(&plain_query(&question), server).await.ok()?;
+                found.extend(usable(response, &question).ok()?.addresses());
+            }
+            if !found.is_empty() {
+                return Some(found);
+            }
+        }
+        None
+    }
+
+    fn address_types(&self) -> &'static [RecordType] {
+        if self.conf.no_aaaa { &[RecordType::A] } else { &[RecordType::A, RecordType::AAAA] }
+    }
+
+    /// Returns the responses with records of these types, for the first search domain that has any.
+    ///
+    /// As in Go, the name without a search domain decides between an empty list and an error.
+    pub async fn search(&self, host: &str, types: &[RecordType]) -> Result<Vec<Response>, QueryError> {
+        let as_given = absolute(host);
         let mut failure = None;
         for name in self.names_to_try(host) {
             let mut results = Vec::new();
-            for together in types.chunks(if is_one_at_a_time { 1 } else { types.len() }) {
+            for together in types.chunks(if self.conf.single_request { 1 } else { types.len() }) {
                 let queries = together.iter().map(|kind| self.ask(Query::query(name.clone(), *kind)));
-                results.extend(futures_util::future::join_all(queries).await);
+                results.extend(join_all(queries).await);
             }
             let mut found = Vec::new();
             for result in results {
                 match result {
                     Ok(response) => found.extend(response),
-                    Err(error) => failure = failure.or(Some(error)),
+                    Err(error) if as_given.as_ref() == Some(&name) => failure = Some(error),
+                    Err(_) => {}
                 }
             }
             if !found.is_empty() {
@@ -120,37 +127,32 @@ impl NameServers {
 
     /// A name with few dots is tried in the search domains first, and one that ends in a dot only as it is.
     fn names_to_try(&self, host: &str) -> Vec<Name> {
-        let domains = self.search_domains.iter().map(|it| it.trim_end_matches('.')).filter(|it| !it.is_empty());
-        let is_rooted = host.ends_with('.');
-        let mut names: Vec<_> = domains.filter(|_| !is_rooted).map(|domain| format!("{host}.{domain}.")).collect();
-        let has_enough_dots = host.matches('.').count() >= self.options.ndots as usize;
-        let position = if has_enough_dots { 0 } else { names.len() };
-        names.insert(position, if is_rooted { host.to_owned() } else { format!("{host}.") });
-        names.iter().filter_map(|name| Name::from_ascii(name).ok()).collect()
+        let domains = self.conf.search_domains.iter().filter(|_| !host.ends_with('.'));
+        let mut names: Vec<_> = domains.map(|domain| absolute(&format!("{host}.{domain}"))).collect();
+        let has_enough_dots = host.matches('.').count() >= self.conf.ndots as usize;
+        names.insert(if has_enough_dots { 0 } else { names.len() }, absolute(host));
+        names.into_iter().flatten().collect()
     }
 
     /// Returns the response to one question, unless the servers know that there are no such records.
-    async fn ask(&self, question: Query) -> Result<Option<Message>, QueryError> {
-        let mut servers = self.addresses.clone();
-        if self.options.rotate {
+    async fn ask(&self, question: Query) -> Result<Option<Response>, QueryError> {
+        let mut servers = self.conf.servers.clone();
+        if self.conf.rotate {
             servers.shuffle(&mut rand::make_rng::<SmallRng>());
         }
-        let is_denial = |response: &Message| response.metadata.response_code == ResponseCode::NXDomain;
-        let mut attempts = self.options.attempts.max(1);
+        let is_denial = |response: &Response| response.code() == ResponseCode::NXDomain;
+        let mut attempts = self.conf.attempts;
         loop {
             attempts -= 1;
             match SILENT.ask(servers.clone(), |servers| self.ask_in_turn(&question, servers), is_denial).await {
-                Ok(response) => {
-                    let has_records = response.answers.iter().any(|it| it.record_type() == question.query_type());
-                    return Ok(has_records.then_some(response));
-                }
+                Ok(response) => return Ok(has_records(&response, &question).then_some(response)),
                 Err(error) if attempts == 0 => return Err(error),
                 Err(_) => {}
             }
         }
     }
 
-    async fn ask_in_turn(&self, question: &Query, servers: Vec<SocketAddr>) -> Result<Message, QueryError> {
+    async fn ask_in_turn(&self, question: &Query, servers: Vec<SocketAddr>) -> Result<Response, QueryError> {
         let mut failure = None;
         for server in servers {
             match self.ask_one(question, server).await {
@@ -165,77 +167,58 @@ impl NameServers {
         Err(failure.expect("there is at least one name server"))
     }
 
-    async fn ask_one(&self, question: &Query, server: SocketAddr) -> Result<Message, Cause> {
-        let limit = Duration::from_secs(self.options.timeout.max(1).into());
-        let began = clock::now();
-        let exchanged = timeout(limit, self.exchange(question, server)).await;
-        SILENT.note_exchange(server, began, exchanged.is_err());
-        let response = exchanged.map_err(|_| Cause::Timeout)??;
-        let is_referral =
-            response.answers.is_empty() && !response.metadata.authoritative && !response.metadata.recursion_available;
-        match response.metadata.response_code {
-            ResponseCode::NoError if is_referral => Err(Cause::Referral),
-            ResponseCode::NoError | ResponseCode::NXDomain => Ok(response),
-            code => Err(Cause::Code(code)),
+    async fn ask_one(&self, question: &Query, server: SocketAddr) -> Result<Response, Cause> {
+        let mut response = self.exchange(&edns_query(question), server).await?;
+        // A server that does not know EDNS answers with one of these (RFC 6891, section 7).
+        if matches!(response.code(), ResponseCode::FormErr | ResponseCode::NotImp) {
+            response = self.exchange(&plain_query(question), server).await?;
         }
+        usable(response, question)
     }
 
-    async fn exchange(&self, question: &Query, server: SocketAddr) -> io::Result<Message> {
-        let mut query = Message::query();
-        // A forged response has to guess this ID and the port.
-        query.metadata.id = rand::make_rng::<SmallRng>().random();
-        query.metadata.recursion_desired = true;
-        query.add_query(question.clone());
-        if self.options.edns0 {
-            query.edns.insert(Edns::new()).set_max_payload(UDP_PAYLOAD_BYTES);
-        }
-        if !self.options.use_vc {
-            let response = over_udp(&query, server).await?;
-            if !response.metadata.truncation {
+    async fn exchange(&self, query: &Message, server: SocketAddr) -> Result<Response, Cause> {
+        if !self.conf.use_vc {
+            let response = self.within_timeout(server, over_udp(query, server)).await?;
+            if !response.header.metadata.truncation {
                 return Ok(response);
             }
         }
-        over_tcp(&query, server).await
+        self.within_timeout(server, over_tcp(query, server)).await
+    }
+
+    async fn within_timeout(
+        &self,
+        server: SocketAddr,
+        exchange: impl Future<Output = io::Result<Response>>,
+    ) -> Result<Response, Cause> {
+        let began = clock::now();
+        let exchanged = timeout(self.conf.timeout, exchange).await;
+        SILENT.note_exchange(server, began, exchanged.is_err());
+        Ok(exchanged.map_err(|_| Cause::Timeout)??)
     }
 }
 
-async fn over_udp(query: &Message, server: SocketAddr) -> io::Result<Message> {
-    let socket = UdpSocket::bind(unspecified_for(server.ip())).await?;
-    socket.connect(server).await?;
-    socket.send(&query.to_vec().map_err(io::Error::other)?).await?;
-    let mut buffer = vec![0; UDP_BUFFER_BYTES];
-    loop {
-        let length = socket.recv(&mut buffer).await?;
-        if let Some(response) = response_to(query, &buffer[..length]) {
-            return Ok(response);
-        }
+/// None for an invalid name, and for one of Tor, which must not reach a name server (RFC 7686).
+fn absolute(host: &str) -> Option<Name> {
+    let name = format!("{}.", host.strip_suffix('.').unwrap_or(host));
+    Name::from_ascii(&name).ok().filter(|_| !name.to_ascii_lowercase().ends_with(".onion."))
+}
+
+/// Passes a response that has the records or denies them. After any other, the next server is asked.
+fn usable(response: Response, question: &Query) -> Result<Response, Cause> {
+    let flags = response.header.metadata;
+    let is_referral = response.answers.is_empty() && !flags.authoritative && !flags.recursion_available;
+    match response.code() {
+        ResponseCode::NoError if has_records(&response, question) => Ok(response),
+        ResponseCode::NoError if response.has_unreadable_answers() => Err(Cause::Malformed),
+        ResponseCode::NoError if is_referral => Err(Cause::Referral),
+        ResponseCode::NoError | ResponseCode::NXDomain => Ok(Response { answers: Vec::new(), ..response }),
+        code => Err(Cause::Code(code)),
     }
 }
 
-async fn over_tcp(query: &Message, server: SocketAddr) -> io::Result<Message> {
-    let packet = query.to_vec().map_err(io::Error::other)?;
-    let length = u16::try_from(packet.len()).map_err(io::Error::other)?;
-    let mut stream = TcpStream::connect(server).await?;
-    stream.write_all(&[&length.to_be_bytes()[..], &packet].concat()).await?;
-    let mut buffer = vec![0; stream.read_u16().await?.into()];
-    stream.read_exact(&mut buffer).await?;
-    response_to(query, &buffer).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "invalid DNS response"))
-}
-
-fn response_to(query: &Message, packet: &[u8]) -> Option<Message> {
-    const HEADER_BYTES: usize = 12;
-    // A truncated response may end in the middle of a record.
-    let header_only = || {
-        let mut header = packet.first_chunk::<HEADER_BYTES>().copied()?;
-        header[4..].fill(0);
-        Message::from_vec(&header).ok().filter(|it| it.metadata.truncation)
-    };
-    let response = Message::from_vec(packet).ok().or_else(header_only)?;
-    let is_response = response.metadata.message_type == MessageType::Response;
-    // Servers may leave out the question if they have no answer.
-    let fits_question =
-        response.queries == query.queries || (response.queries.is_empty() && response.answers.is_empty());
-    (is_response && response.metadata.id == query.metadata.id && fits_question).then_some(response)
+fn has_records(response: &Response, question: &Query) -> bool {
+    response.answers.iter().any(|record| record.record_type() == question.query_type())
 }
 
 #[cfg(test)]
@@ -243,17 +226,36 @@ mod tests {
     use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
-    use futures_util::future::join_all;
+    use hickory_proto::op::MessageType;
     use hickory_proto::rr::{RData, Record};
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::{TcpListener, UdpSocket};
 
     use super::*;
     use crate::tasks::Tasks;
 
-    const ADDRESS: [u8; 4] = [192, 0, 2, 1];
+    const ADDRESS: ([u8; 4], u16) = ([192, 0, 2, 1], 0);
     const CLOSED: ([u8; 4], u16) = ([127, 0, 0, 1], 1);
 
-    /// Starts a server that responds to each name with the code that `code_for` gives, and counts its queries.
-    async fn serve(code_for: fn(&str) -> Option<ResponseCode>) -> (SocketAddr, Arc<AtomicUsize>) {
+    /// Turns a query into its response, which has this many addresses if it is a success.
+    fn respond(mut message: Message, code: ResponseCode, addresses: u8) -> Vec<u8> {
+        let question = message.queries[0].clone();
+        message.metadata.message_type = MessageType::Response;
+        message.metadata.recursion_available = true;
+        message.metadata.response_code = code;
+        if code == ResponseCode::NoError && question.query_type() == RecordType::A {
+            let data = (1..=addresses).map(|last| RData::A(std::net::Ipv4Addr::new(192, 0, 2, last).into()));
+            message.add_answers(data.map(|data| Record::from_rdata(question.name().clone(), 0, data)));
+        }
+        let packet = message.to_vec().unwrap();
+        if packet.len() > usize::from(message.max_payload()) { message.truncate().to_vec().unwrap() } else { packet }
+    }
+
+    /// Starts a server for UDP that responds with the code that `code_for` gives, and counts its queries.
+    async fn serve_addresses(
+        addresses: u8,
+        code_for: impl Fn(&Message) -> Option<ResponseCode> + Send + 'static,
+    ) -> (SocketAddr, Arc<AtomicUsize>) {
         let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         let count = Arc::new(AtomicUsize::new(0));
         let served = (socket.local_addr().unwrap(), Arc::clone(&count));
@@ -261,25 +263,21 @@ mod tests {
             let mut buffer = [0; 512];
             while let Ok((length, peer)) = socket.recv_from(&mut buffer).await {
                 count.fetch_add(1, Ordering::Relaxed);
-                let mut message = Message::from_vec(&buffer[..length]).unwrap();
-                let question = message.queries[0].clone();
-                let Some(code) = code_for(&question.name().to_ascii()) else { continue };
-                message.metadata.message_type = MessageType::Response;
-                message.metadata.recursion_available = true;
-                message.metadata.response_code = code;
-                if code == ResponseCode::NoError && question.query_type() == RecordType::A {
-                    let data = RData::A(std::net::Ipv4Addr::from(ADDRESS).into());
-                    message.add_answer(Record::from_rdata(question.name().clone(), 0, data));
-                }
-                socket.send_to(&message.to_vec().unwrap(), peer).await.unwrap();
+                let query = Message::from_vec(&buffer[..length]).unwrap();
+                let Some(code) = code_for(&query) else { continue };
+                socket.send_to(&respond(query, code, addresses), peer).await.unwrap();
             }
         });
         served
     }
 
-    fn configured(resolv_conf: &str, addresses: &[SocketAddr]) -> NameServers {
-        let config = resolv_conf::Config::parse(resolv_conf).unwrap();
-        NameServers { addresses: addresses.to_vec(), ..NameServers::new(&config, "host.own.example") }
+    async fn serve(code_for: fn(&str) -> Option<ResponseCode>) -> (SocketAddr, Arc<AtomicUsize>) {
+        serve_addresses(1, move |query| code_for(&query.queries[0].name().to_ascii())).await
+    }
+
+    fn configured(resolv_conf: &str, servers: &[SocketAddr]) -> NameServers {
+        let conf = ResolvConf::parse(resolv_conf, "host.own.example");
+        NameServers { conf: ResolvConf { servers: servers.to_vec(), ..conf } }
     }
 
     #[test]
@@ -292,6 +290,7 @@ mod tests {
             ("search .", "db", "db."),
             ("", "db", "db.own.example. db."),
             ("", "a..b", ""),
+            ("search .", "db.Onion", ""),
         ];
         for (resolv_conf, host, expected) in cases {
             let names: Vec<_> = configured(resolv_conf, &[]).names_to_try(host).iter().map(Name::to_ascii).collect();
@@ -306,7 +305,7 @@ mod tests {
         let (failing, _) = serve(|_| Some(ResponseCode::ServFail)).await;
         let (denying, _) = serve(|_| Some(ResponseCode::NXDomain)).await;
         let ask = async |servers: &[SocketAddr]| configured("", servers).addresses("db.example").await;
-        assert_eq!(ask(&[CLOSED.into(), refusing, failing, knowing]).await.unwrap(), [IpAddr::from(ADDRESS)]);
+        assert_eq!(ask(&[CLOSED.into(), refusing, failing, knowing]).await.unwrap(), [SocketAddr::from(ADDRESS)]);
         assert!(ask(&[denying, knowing]).await.unwrap().is_empty());
         assert!(!ask(&[CLOSED.into()]).await.unwrap_err().is_timeout());
         assert!(!ask(&[failing]).await.unwrap_err().is_timeout());
@@ -318,7 +317,7 @@ mod tests {
         let (knowing, _) = serve(|_| Some(ResponseCode::NoError)).await;
         let servers = configured("options timeout:1 no-aaaa", &[silent, knowing]);
         for _ in 0..10 {
-            assert_eq!(servers.addresses("db.example").await.unwrap(), [IpAddr::from(ADDRESS)]);
+            assert_eq!(servers.addresses("db.example").await.unwrap(), [SocketAddr::from(ADDRESS)]);
         }
         assert!((2..10).contains(&asked.load(Ordering::Relaxed)));
     }
@@ -331,25 +330,67 @@ mod tests {
         tokio::select! {
             biased;
             _ = join_all(dead.iter().map(|name| servers.addresses(name))) => panic!("the dead zone was first"),
-            found = servers.addresses("db.example") => assert_eq!(found.unwrap(), [IpAddr::from(ADDRESS)]),
+            found = servers.addresses("db.example") => assert_eq!(found.unwrap(), [SocketAddr::from(ADDRESS)]),
         }
     }
 
+    #[tokio::test]
+    async fn the_name_as_given_decides_between_a_denial_and_a_failure() {
+        let code_for =
+            |name: &str| Some(if name.contains("bad") { ResponseCode::ServFail } else { ResponseCode::NXDomain });
+        let (server, _) = serve(code_for).await;
+        for ndots in [0, 5] {
+            let searching = |domain: &str| configured(&format!("search {domain}\noptions ndots:{ndots}"), &[server]);
+            assert!(searching("bad.example").addresses("db").await.unwrap().is_empty());
+            assert!(searching("good.example").addresses("bad").await.is_err());
+        }
+    }
+
+    #[tokio::test]
+    async fn forty_addresses_need_no_tcp() {
+        let (server, _) = serve_addresses(40, |_| Some(ResponseCode::NoError)).await;
+        assert_eq!(configured("", &[server]).addresses("db.example").await.unwrap().len(), 40);
+    }
+
+    #[tokio::test]
+    async fn a_server_that_rejects_edns_is_asked_without_it() {
+        for code in [ResponseCode::FormErr, ResponseCode::NotImp] {
+            let code_for = move |query: &Message| Some(if query.edns.is_some() { code } else { ResponseCode::NoError });
+            let (server, _) = serve_addresses(1, code_for).await;
+            assert_eq!(configured("", &[server]).addresses("db.example").await.unwrap(), [SocketAddr::from(ADDRESS)]);
+        }
+    }
+
+    #[tokio::test]
+    async fn only_the_first_server_is_asked_for_all_addresses_over_tcp() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let server = listener.local_addr().unwrap();
+        Tasks::new().spawn("name server", async move {
+            while let Ok((mut stream, _)) = listener.accept().await {
+                let mut query = vec![0; stream.read_u16().await.unwrap().into()];
+                stream.read_exact(&mut query).await.unwrap();
+                let response = respond(Message::from_vec(&query).unwrap(), ResponseCode::NoError, 5);
+                stream.write_u16(response.len().try_into().unwrap()).await.unwrap();
+                stream.write_all(&response).await.unwrap();
+            }
+        });
+        assert_eq!(configured("", &[server]).addresses_over_tcp("db.example").await.unwrap().len(), 5);
+        assert_eq!(configured("", &[CLOSED.into(), server]).addresses_over_tcp("db.example").await, None);
+    }
+
     #[test]
-    fn only_a_packet_with_the_id_and_the_question_is_a_response() {
-        let message = |id, name, kind| {
-            let mut message = Message::new(id, kind, hickory_proto::op::OpCode::Query);
-            message.add_query(Query::query(Name::from_ascii(name).unwrap(), RecordType::A));
-            message
-        };
-        let query = message(1, "a.", MessageType::Query);
-        let fits = |message: Message| response_to(&query, &message.to_vec().unwrap()).is_some();
-        assert!(fits(message(1, "A.", MessageType::Response)));
-        assert!(!fits(message(2, "a.", MessageType::Response)));
-        assert!(!fits(message(1, "b.", MessageType::Response)));
-        assert!(!fits(query.clone()));
-        let mut truncated = message(1, "a.", MessageType::Response);
-        truncated.metadata.truncation = true;
-        assert!(response_to(&query, &truncated.to_vec().unwrap()[..14]).unwrap().metadata.truncation);
+    fn a_named_server_may_have_a_zone_and_a_port() {
+        let cases = [
+            ("10.0.0.1", Some("10.0.0.1:53")),
+            ("10.0.0.1:8600", Some("10.0.0.1:8600")),
+            ("fd00::1:53", Some("[fd00::1:53]:53")),
+            ("fe80::53%7", Some("[fe80::53%7]:53")),
+            ("[fe80::53%7]:8600", Some("[fe80::53%7]:8600")),
+            ("ns.example:53", None),
+        ];
+        for (text, expected) in cases {
+            let server = NameServers::at(text).and_then(|it| it.first());
+            assert_eq!(server.map(|it| it.to_string()).as_deref(), expected);
+        }
     }
 }

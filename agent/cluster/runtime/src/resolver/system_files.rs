@@ -1,14 +1,16 @@
 //! Reads `nsswitch.conf`, `hosts` and `resolv.conf`, and decides for which names they are enough.
 
 use std::collections::HashMap;
-use std::net::IpAddr;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use shared_time::Moment;
 use tokio::sync::Mutex;
 
+use super::ip_literal;
 use super::name_servers::NameServers;
+use super::resolv_conf::ResolvConf;
 use crate::clock;
 use crate::scope::PerAgent;
 
@@ -27,9 +29,8 @@ pub(super) enum Source {
 pub(super) struct SystemFiles {
     /// The sources and actions after `hosts:` in `nsswitch.conf`.
     switch: Vec<String>,
-    hosts: HashMap<String, Vec<IpAddr>>,
+    hosts: HashMap<String, Vec<SocketAddr>>,
     pub(super) name_servers: NameServers,
-    is_resolv_conf_understood: bool,
     own_name: String,
     read_at: Moment,
 }
@@ -53,17 +54,12 @@ impl SystemFiles {
     }
 
     fn parse(switch: &str, hosts: &str, resolv_conf: &str, own_name: &str) -> Self {
-        let (config, errors) = resolv_conf::Config::parse_with_errors(resolv_conf.as_bytes());
-        let has_zone = |server: &resolv_conf::ScopedIp| matches!(server, resolv_conf::ScopedIp::V6(_, Some(_)));
         let sources = uncommented(switch).find_map(|line| line.trim_start().strip_prefix("hosts:"));
         let sources = sources.filter(|it| !it.trim().is_empty()).unwrap_or("files dns");
         Self {
             switch: sources.split_whitespace().map(str::to_owned).collect(),
             hosts: parse_hosts(hosts),
-            name_servers: NameServers::new(&config, own_name),
-            is_resolv_conf_understood: errors.is_empty()
-                && config.sortlist.is_empty()
-                && !config.nameservers.iter().any(has_zone),
+            name_servers: NameServers { conf: ResolvConf::parse(resolv_conf, own_name) },
             own_name: canonical(own_name),
             read_at: clock::now(),
         }
@@ -72,7 +68,7 @@ impl SystemFiles {
     /// The sources to ask in turn. None if only the C library can resolve this name.
     pub(super) fn sources_for(&self, host: &str) -> Option<Vec<Source>> {
         let host = canonical(host);
-        if !self.is_resolv_conf_understood || !is_domain_name(&host) {
+        if self.name_servers.conf.has_unknown_words || !is_domain_name(&host) {
             return None;
         }
         let mut sources = Vec::new();
@@ -105,8 +101,14 @@ impl SystemFiles {
         }
     }
 
+    /// Whether DNS may be asked ahead of the other sources. Consul does so for every name with a dot.
+    pub(super) fn is_left_to_dns(&self, host: &str) -> bool {
+        let is_qualified = host.contains('.') && is_domain_name(host);
+        is_qualified && self.switch.iter().any(|word| word == "dns") && self.listed_addresses(host).is_empty()
+    }
+
     /// The addresses of a name in the hosts file.
-    pub(super) fn listed_addresses(&self, host: &str) -> Vec<IpAddr> {
+    pub(super) fn listed_addresses(&self, host: &str) -> Vec<SocketAddr> {
         self.hosts.get(&canonical(host)).cloned().unwrap_or_default()
     }
 }
@@ -124,11 +126,11 @@ fn uncommented(text: &str) -> impl Iterator<Item = &str> {
     text.lines().filter_map(|line| line.split('#').next())
 }
 
-fn parse_hosts(text: &str) -> HashMap<String, Vec<IpAddr>> {
+fn parse_hosts(text: &str) -> HashMap<String, Vec<SocketAddr>> {
     let mut hosts: HashMap<_, Vec<_>> = HashMap::new();
     for line in uncommented(text) {
         let mut words = line.split_whitespace();
-        let Some(Ok(address)) = words.next().map(str::parse::<IpAddr>) else { continue };
+        let Some(address) = words.next().and_then(|it| ip_literal::parse(it, 0)) else { continue };
         for name in words {
             let addresses = hosts.entry(canonical(name)).or_default();
             if !addresses.contains(&address) {
@@ -143,7 +145,7 @@ fn canonical(name: &str) -> String {
     name.strip_suffix('.').unwrap_or(name).to_ascii_lowercase()
 }
 
-/// Excludes the forms of addresses that only the C library reads, such as `127.1` and `fe80::1%eth0`.
+/// Excludes the forms of addresses that only the C library reads, such as `127.1`.
 fn is_domain_name(host: &str) -> bool {
     let is_plain = host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
     is_plain && !host.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.')
@@ -169,7 +171,7 @@ mod tests {
             ("hosts: myhostname files [ NOTFOUND=return ] dns", "", "db", None),
             ("", "options unheard-of", "db", None),
             ("", "sortlist 10.0.0.0/255.0.0.0", "db", None),
-            ("", "nameserver fe80::1%eth0", "db", None),
+            ("", "nameserver fe80::1%br-lan", "db", Some(&[Files, Dns])),
             ("", "", "127.1", None),
             ("", "", "fe80::1%eth0", None),
         ];
@@ -180,12 +182,21 @@ mod tests {
     }
 
     #[test]
+    fn dns_goes_first_only_for_a_name_with_a_dot_that_the_hosts_file_lacks() {
+        let files = SystemFiles::parse("hosts: files resolve dns", "10.0.0.1 listed.example", "", "");
+        assert!(files.is_left_to_dns("db.example"));
+        assert!(["db", "listed.example", "127.1"].into_iter().all(|host| !files.is_left_to_dns(host)));
+        assert!(!SystemFiles::parse("hosts: files", "", "", "").is_left_to_dns("db.example"));
+    }
+
+    #[test]
     fn the_hosts_file_lists_names_and_aliases_in_any_case() {
-        let hosts = "127.0.0.1 localhost\n::1 localhost\n10.0.0.1\tDB db.example # old\r\n# 10.0.0.2 cache\nx y\n";
+        let hosts = "127.0.0.1 localhost\n::1 localhost\n10.0.0.1\tDB db.example # old\r\n# 10.0.0.2 cache\nx y\nfe80::1%7 router";
         let files = SystemFiles::parse("", hosts, "", "");
         let listed = |host| files.listed_addresses(host).iter().map(ToString::to_string).collect::<Vec<_>>();
-        assert_eq!(listed("localhost"), ["127.0.0.1", "::1"]);
-        assert_eq!([listed("db"), listed("DB.example.")], [["10.0.0.1"]; 2]);
+        assert_eq!(listed("localhost"), ["127.0.0.1:0", "[::1]:0"]);
+        assert_eq!(listed("router"), ["[fe80::1%7]:0"]);
+        assert_eq!([listed("db"), listed("DB.example.")], [["10.0.0.1:0"]; 2]);
         assert!(["old", "cache", "y", "local"].into_iter().all(|host| listed(host).is_empty()));
     }
 }

@@ -89,7 +89,7 @@ pub(super) enum Error {
     #[error("Equinix Metal, formerly Packet, has closed: replace provider=packet in retry_join")]
     PacketClosed,
 
-    #[error("nameserver must be an IP address, or one with a port")]
+    #[error("nameserver must be an IP address, or one with a port; a zone after % must name an interface")]
     SrvInvalidNameServer,
     #[error(transparent)]
     SrvLookup(QueryError),

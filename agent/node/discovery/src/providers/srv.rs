@@ -2,8 +2,7 @@
 
 use std::net::SocketAddr;
 
-use agent_runtime::resolver::{self, NameServers};
-use hickory_proto::op::Message;
+use agent_runtime::resolver::{self, NameServers, Response};
 use hickory_proto::rr::rdata::SRV;
 use hickory_proto::rr::{Name, RData, RecordType};
 use shared_go::addr::host_port;
@@ -22,7 +21,7 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
     if found.is_empty() { Err(Error::SrvNoRecords(name)) } else { Ok(found) }
 }
 
-fn targets(response: &Message) -> Vec<String> {
+fn targets(response: &Response) -> Vec<String> {
     let records = response.answers.iter().filter_map(|record| match &record.data {
         // The root as the target means that there is no such service.
         RData::SRV(srv) if !srv.target.is_root() => Some(srv),
@@ -45,6 +44,7 @@ mod tests {
     use std::net::Ipv4Addr;
 
     use agent_config::JoinTarget;
+    use hickory_proto::op::Message;
     use hickory_proto::rr::Record;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::{TcpListener, UdpSocket};
