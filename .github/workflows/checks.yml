@@ -119,7 +119,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        steps: [conformance, transports, drills manual, hosts, cloud, clients, vagrant, alerts upgrade doctor pictures bench]
+        steps: [conformance, transports, drills manual, hosts, cloud, clients, lookups, vagrant, alerts upgrade doctor pictures bench]
     runs-on: ubuntu-latest
     container: *privileged
     timeout-minutes: 75
@@ -133,6 +133,11 @@ jobs:
         with:
           go-version-file: assets/stack/examples/go/go.mod
           cache-dependency-path: assets/stack/examples/go/go.sum
+      - if: matrix.steps == 'lookups'
+        uses: actions/setup-go@v6
+        with:
+          go-version-file: assets/conformance/lookup/go/go.mod
+          cache: false
       - if: matrix.steps == 'clients'
         uses: actions/setup-java@v5
         with:

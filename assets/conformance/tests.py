@@ -7,6 +7,7 @@ import subprocess
 import tempfile
 import unittest
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -23,6 +24,8 @@ from conformance.compare import (
     judge_all,
     known_steps,
 )
+from conformance.lookup import judge as lookups
+from conformance.lookup.generate import draw_case
 from conformance.sequence import generate, lockstep
 from conformance.sequence.__main__ import RUNS_MAX, decide
 from conformance.sequence.judge import Judge
@@ -312,6 +315,22 @@ class MockedScenarios(unittest.TestCase):
             results = self.attempt(consul, quorate, faults)
             self.assertTrue(results[-1].has_failed())
             self.assertEqual(is_repeated(results, []), repeats, results)
+
+
+class RandomLookups(unittest.TestCase):
+    def test_each_known_difference_quotes_the_manual(self) -> None:
+        manual = (Path(__file__).parent.parent / "docs/compat.md").read_text()
+        self.assertEqual([it.manual for it in lookups.KNOWN if it.manual not in manual], [])
+
+    def test_reason_explains_only_the_outcome_that_go_has_on_the_amended_case(self) -> None:
+        case = replace(draw_case(0, 0), behaviours={"::1": "refers with EDNS"}, names=["same", "known", "wrong"])
+        theirs = ["10.0.0.1", "no such host", "no such host"]
+
+        def observe_go(seen: Any) -> list[str]:
+            return ["10.0.0.1", "10.0.0.2", "10.0.0.3"] if seen.behaviours == {"::1": "refers"} else theirs
+
+        found = lookups.differences(case, ["10.0.0.1", "10.0.0.2", "10.0.0.9"], theirs, observe_go)
+        self.assertEqual([(it.name, len(it.reasons)) for it in found], [("known", 1), ("wrong", 0)])
 
 
 class RandomHosts(unittest.TestCase):
