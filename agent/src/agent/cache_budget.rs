@@ -14,6 +14,6 @@ pub(super) fn new_cache(config: &Config) -> AgentCache {
 }
 
 pub(super) fn budget(config: &Config) -> usize {
-    let share = || usize::try_from(memory::physical_bytes()? / SHARE).ok();
+    let share = || usize::try_from(memory::usable_bytes()? / SHARE).ok();
     config.limits.cache_max_bytes.or_else(share).unwrap_or(FALLBACK_BYTES)
 }

@@ -16,6 +16,11 @@ pub fn physical_bytes() -> Option<u64> {
     physical(&read_text)
 }
 
+/// The physical memory, or half of a lower `ulimit`. Code, stacks and the reserves of allocators take the other half.
+pub fn usable_bytes() -> Option<u64> {
+    usable(&read_text)
+}
+
 /// The physical memory and the swap, or a lower `ulimit`.
 pub fn limit_bytes() -> u64 {
     static LIMIT: LazyLock<Option<u64>> = LazyLock::new(|| limit(&read_text));
@@ -87,10 +92,19 @@ fn physical(read: Reader<'_>) -> Option<u64> {
     limits.into_iter().min()
 }
 
+/// The lower of `ulimit -v` and `ulimit -d`.
+fn ulimit(read: Reader<'_>) -> Option<u64> {
+    let of_process = |label| number(read, Path::new("/proc/self/limits"), label);
+    ["Max address space", "Max data size"].into_iter().filter_map(of_process).min()
+}
+
+fn usable(read: Reader<'_>) -> Option<u64> {
+    physical(read).into_iter().chain(ulimit(read).map(|bytes| bytes / 2)).min()
+}
+
 fn limit(read: Reader<'_>) -> Option<u64> {
     let with_swap = physical(read).map(|bytes| bytes.saturating_add(of_host(read, "SwapTotal:").unwrap_or(0)));
-    let of_process = |label| number(read, Path::new("/proc/self/limits"), label);
-    [with_swap, of_process("Max address space"), of_process("Max data size")].into_iter().flatten().min()
+    with_swap.into_iter().chain(ulimit(read)).min()
 }
 
 #[cfg(test)]
@@ -127,6 +141,19 @@ mod tests {
         assert_eq!(limit(&reader(&[])), None);
         assert_eq!(limit(&reader(&[HOST])), Some(10_240));
         assert_eq!(limit(&reader(&[HOST, ("/proc/self/limits", limits)])), Some(5_000));
+    }
+
+    #[test]
+    fn at_most_half_of_a_ulimit_is_usable() {
+        let cases = [
+            ("Max address space  unlimited  unlimited  bytes\n", 8_192),
+            ("Max address space  90000  90000  bytes\n", 8_192),
+            ("Max data size  unlimited  unlimited  bytes\nMax address space  9000  90000  bytes\n", 4_500),
+            ("Max data size  2000  2000  bytes\nMax address space  9000  9000  bytes\n", 1_000),
+        ];
+        for (limits, expected) in cases {
+            assert_eq!(usable(&reader(&[HOST, ("/proc/self/limits", limits)])), Some(expected), "{limits}");
+        }
     }
 
     #[test]

@@ -143,7 +143,7 @@ pub(super) const KEYS: &[Key] = &[
     works("cache.entry_fetch_rate", Float, "(no limit)", "Background refreshes per second of one entry of the agent cache.")
         .reloadable(),
     works("cache.max_bytes", Int, "0",
-        "Memory of the agent cache; 0 is a quarter of the memory of the host or control group.").reloadable(),
+        "Memory of the agent cache; 0 is a quarter of the memory that the agent may use.").reloadable(),
     works("cert_file", Text, "", "Certificate of this agent in PEM, followed by intermediate ones.").reloadable(),
     works("check", Block, "", "A health check; see check definitions.").reloadable(),
     unneeded("check_deregister_interval_min", Duration, INTERNAL),
