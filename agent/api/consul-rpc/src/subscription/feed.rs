@@ -1,5 +1,6 @@
-//! One blocking query for all subscribers of a service. The query runs with the agent's permissions; each subscriber
-//! applies its own token.
+//! One watch of the store for all subscribers of a service. The feed reads with the agent's permissions; each
+//! subscriber applies its own token. Nothing runs for a feed while its service and the contact with the leader stay as
+//! they are.
 
 use std::collections::HashMap;
 use std::pin::pin;
@@ -18,9 +19,8 @@ use tokio::time::sleep;
 
 use super::state::{Encoding, State};
 
-/// The wait of a feed's blocking query, and so how often the feed checks whether this server's state has become
-/// outdated.
-const WAIT: Duration = Duration::from_secs(1);
+/// How often a feed reads while this server is out of touch with the leader, since the age of its state then changes.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause after each published change, so that a burst of changes becomes few messages.
 const PAUSE: Duration = Duration::from_millis(10);
 
@@ -103,18 +103,32 @@ impl Feed {
 }
 
 async fn publish(backend: &Backend, query: &HealthQuery, states: &watch::Sender<Published>) {
+    let Some(server) = backend.local_server() else { return };
+    let watch = server.watch(query.topic());
     let mut last = None;
     loop {
-        let min_index = last.as_deref().map_or(0, State::index);
-        let options = ReadOptions { min_index, wait: WAIT, ..ReadOptions::STALE };
+        // Subscribed before the state is read, so that no change between the two is missed.
+        let changed = watch.changed();
         // While this server defers to the leader, publish even an unchanged state: subscribers notice only at a
         // publication that they must stop using this server's state.
         let known = if backend.defers_to_leader() { None } else { last.as_deref() };
-        let Some(result) = read_changed(backend, query, options, known).await.transpose() else { continue };
-        states.send_replace(Some(result.clone()));
-        let Ok(state) = result else { return };
-        last = Some(state);
-        sleep(PAUSE).await;
+        if let Some(result) = read_changed(backend, query, ReadOptions::STALE, known).await.transpose() {
+            states.send_replace(Some(result.clone()));
+            let Ok(state) = result else { return };
+            last = Some(state);
+            sleep(PAUSE).await;
+        }
+        let is_in_touch = last.as_deref().is_some_and(State::is_in_touch);
+        let contact_may_differ = async {
+            sleep(RECHECK_INTERVAL).await;
+            if is_in_touch {
+                server.until_out_of_touch().await;
+            }
+        };
+        tokio::select! {
+            () = changed => {}
+            () = contact_may_differ => {}
+        }
     }
 }
 

@@ -1,7 +1,7 @@
 //! A subscription to the health of a service: all instances first, then what differs after each change.
 //!
 //! There is no buffer of past events, so a client that resumes gets a new snapshot. The subscribers of a service share
-//! one blocking query (`feed`), and those who may read all instances also the encoded changes (`state`).
+//! one watch of the store (`feed`), and those who may read all instances also the encoded changes (`state`).
 
 mod feed;
 mod state;

@@ -64,6 +64,10 @@ impl State {
         self.reply.is_outdated()
     }
 
+    pub(super) fn is_in_touch(&self) -> bool {
+        self.reply.is_in_touch()
+    }
+
     pub(super) fn differs_from<T>(&self, reply: &Reply<T>) -> bool {
         let has_same_contact = contact(&self.reply) == contact(reply);
         self.reply.index != reply.index || !has_same_contact

@@ -334,6 +334,12 @@ impl AccessControl {
         }
     }
 
+    /// The time for which another server's answer on a token still counts. None if it has expired or is not cached.
+    pub(crate) fn time_left(&self, secret: &str) -> Option<Duration> {
+        let Valid::Until(until) = self.0.remembered.lock().tokens.peek(&digest(secret))?.valid else { return None };
+        Some(until.since(clock::now())).filter(|time| !time.is_zero())
+    }
+
     pub(crate) fn follow(&self, primary: Primary) {
         self.0.primary.get_or_init(|| primary);
     }

@@ -37,6 +37,7 @@ use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
 use crate::acl::resolver::{AccessControl, TokenReader as _};
+use crate::backend::permission_watch::FollowedTokens;
 use crate::backend::token_offers::TokenOffer;
 use crate::conditions::Collector;
 use crate::requests::{CallLimits, Error, Options, RateLimit};
@@ -62,6 +63,7 @@ struct Shared {
     /// The queue of tokens that are offered for fetching this client's certificate. Open only while the client asks for
     /// one.
     token_offers: Mutex<Option<mpsc::Sender<TokenOffer>>>,
+    followed_tokens: FollowedTokens,
 }
 
 impl Backend {
@@ -84,6 +86,7 @@ impl Backend {
             conditions: Collector::install(&router),
             sent_writes: TaskTracker::new(),
             token_offers: Mutex::default(),
+            followed_tokens: Mutex::default(),
         };
         Self { router, shared: Arc::new(shared) }
     }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use tokio::sync::watch;
 
 use crate::backend::Backend;
 use crate::requests::STATE_AGE_MAX;
@@ -23,6 +24,11 @@ impl Backend {
     /// The servers to subscribe at, in the order of the rotation.
     pub fn view_servers(&self) -> Vec<SocketAddr> {
         self.servers().quorate_addresses()
+    }
+
+    /// Signals each server that joins or returns, which should get its share of the views.
+    pub fn server_arrivals(&self) -> watch::Receiver<()> {
+        self.servers().arrivals()
     }
 
     /// Returns once this agent is a follower that trails its leader. Views answer blocking queries that are not stale,

@@ -36,5 +36,6 @@ pub use self::options::{CallLimits, JITTER_FRACTION, Options};
 pub(crate) use self::options::{NETWORK_TIME_MAX, WRITE_TIME_MAX};
 pub use self::peers::{Peer, PeerSelector, RaftPeers};
 pub use self::rate_limit::{RateLimit, TokenBucket};
+pub(crate) use self::reply::is_in_touch;
 pub use self::reply::{Consistency, ETag, ReadOptions, Reply, STATE_AGE_MAX};
 pub use self::reuse::{Reuse, SharedWatch};

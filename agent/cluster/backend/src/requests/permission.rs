@@ -1,6 +1,7 @@
 //! PURE: the permissions that reads need, and how much of a reply a token gets by them.
 
 use agent_store::history::Selection;
+use agent_store::query::{Node, Service};
 use shared_acl::{Access, Authorizer, Denial, ReadFilter, Resource, Scope};
 
 /// The permission that a read needs.
@@ -89,6 +90,10 @@ pub(crate) fn reads_node(token: &ReadFilter<'_>, name: &str) -> bool {
 
 pub(crate) fn reads_service(token: &ReadFilter<'_>, name: &str) -> bool {
     token.reads(Resource::Service, name)
+}
+
+pub(crate) fn reads_instance(token: &ReadFilter<'_>, node: &Node, service: &Service) -> bool {
+    reads_node(token, &node.fields.name) && reads_service(token, &service.fields.name)
 }
 
 pub(crate) fn reads_key(token: &ReadFilter<'_>, key: &str) -> bool {

@@ -61,6 +61,11 @@ impl<T> Reply<T> {
         Duration::from_millis(self.last_contact_ms) > STATE_AGE_MAX
     }
 
+    /// Whether the answering server knows a leader, and its state is less than a second old.
+    pub fn is_in_touch(&self) -> bool {
+        is_in_touch(self.known_leader, self.last_contact_ms)
+    }
+
     pub fn map<U>(self, convert: impl FnOnce(T) -> U) -> Reply<U> {
         let Self { index, answer, known_leader, last_contact_ms, is_filtered, etag } = self;
         Reply { index, answer: convert(answer), known_leader, last_contact_ms, is_filtered, etag }
@@ -75,4 +80,8 @@ impl<T> Reply<T> {
     pub fn without_index(answer: T) -> Self {
         Self { index: 1, answer, known_leader: true, last_contact_ms: 0, is_filtered: false, etag: None }
     }
+}
+
+pub(crate) fn is_in_touch(knows_leader: bool, last_contact_ms: u64) -> bool {
+    knows_leader && last_contact_ms < 1_000
 }

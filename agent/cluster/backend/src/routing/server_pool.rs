@@ -57,6 +57,8 @@ struct Inner {
     rotation: Mutex<Rotation>,
     /// A copy of [`Rotation::order`] for tasks that wait for it to change.
     published: watch::Sender<Vec<ServerEntry>>,
+    /// Signals each server that joins.
+    arrivals: watch::Sender<()>,
     surveys: Surveys,
     probes: Probes,
     /// The duration of the last successful call that was no blocking query.
@@ -92,6 +94,7 @@ impl ServerPool {
             datacenter,
             rotation,
             published,
+            arrivals: watch::Sender::default(),
             surveys: Surveys::new(tasks),
             probes: Probes::new(tasks),
             latency_ms: AtomicU64::new(0),
@@ -245,6 +248,10 @@ impl ServerPool {
     /// The servers of Quorate, in the order of the rotation.
     pub(crate) fn quorate_addresses(&self) -> Vec<SocketAddr> {
         self.lock().order.iter().filter(|server| server.is_quorate).map(|server| server.address).collect()
+    }
+
+    pub(crate) fn arrivals(&self) -> watch::Receiver<()> {
+        self.0.arrivals.subscribe()
     }
 
     pub(crate) fn has_recent_loss(&self) -> bool {
@@ -458,6 +465,9 @@ impl ServerPool {
         let mut rotation = self.lock();
         if rotation.follow(members, &self.0.datacenter) {
             let before = self.0.published.send_replace(rotation.order.clone());
+            if rotation.order.iter().any(|server| !before.contains(server)) {
+                self.0.arrivals.send_replace(());
+            }
             self.0.outage.end();
             let is_listed = |name: &str| rotation.order.iter().any(|server| server.name == name);
             conditions::retain(Kind::ServerUnreachable, is_listed);

@@ -52,7 +52,7 @@ use crate::server::handlers::Handlers;
 use crate::server::latencies::Latencies;
 use crate::server::read_gate::ReadGate;
 use crate::server::request_limits::Limiter;
-use crate::server::watches::Watches;
+use crate::server::watches::{Watch, Watches};
 
 pub use self::handlers::{Handler, Invocation, LoginValidator};
 
@@ -162,6 +162,11 @@ impl LocalServer {
             self.barrier(hold_until).boxed().await?;
         }
         Ok(())
+    }
+
+    /// Watches a topic as a blocking query does, but without an end.
+    pub fn watch(&self, topic: agent_store::Topic) -> Watch {
+        self.watches.watch(self.store().topic_to_watch(topic))
     }
 
     pub fn datacenter(&self) -> &str {

@@ -124,7 +124,7 @@ impl LocalServer {
         options: ReadOptions,
         shared: Option<&Arc<dyn SharedWatch>>,
     ) -> Result<(), AttemptError> {
-        let watch = self.watches.watch(self.store().topic_to_watch(topic));
+        let watch = self.watch(topic);
         let is_stale = options.consistency == Consistency::Stale;
         let admitted = self.freshness().staleness;
         let check_staleness = || {

@@ -1,7 +1,7 @@
 //! The one gate before this server's own state, for reads, streams and tokens.
 //!
 //! The gate gathers the evidence that `freshness` judges. Its task wakes the blocking queries when the staleness
-//! changes.
+//! changes, and the feeds of subscriptions when the server loses touch with the leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,12 +11,13 @@ use agent_runtime::tasks::Tasks;
 use agent_store::Store;
 use shared_events::Role;
 use shared_time::{Moment, backoff, millis};
+use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::LocalServer;
 use super::freshness::{Evidence, Freshness, Leader, Staleness};
 use super::role::knows_leader;
-use crate::requests::Error;
+use crate::requests::{Error, is_in_touch};
 
 /// How often the gate's task checks the staleness. It has to poll, because a state ages without any event.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -28,6 +29,8 @@ pub(super) struct ReadGate {
     started_at: Moment,
     /// The age of the state that the server has started with. None if it has started without one.
     age_at_start: Option<Duration>,
+    /// Whether the state was current and in touch with the leader at the last check.
+    is_in_touch: watch::Sender<bool>,
 }
 
 impl ReadGate {
@@ -35,7 +38,7 @@ impl ReadGate {
     pub(super) fn new(restored: Option<&Store>) -> Self {
         let started_at = clock::now();
         let age_at_start = restored.map(|state| Duration::from_micros(clock::wall().micros_since(state.time())));
-        Self { started_at, age_at_start }
+        Self { started_at, age_at_start, is_in_touch: watch::Sender::new(false) }
     }
 }
 
@@ -50,6 +53,11 @@ impl LocalServer {
     pub fn contact(&self) -> (bool, u64) {
         let Freshness { knows_leader, age, .. } = self.freshness();
         (knows_leader, millis(age))
+    }
+
+    /// Returns once this server's replies are no longer [in touch](crate::Reply::is_in_touch), at most half a second late.
+    pub async fn until_out_of_touch(&self) {
+        let _ = self.gate.is_in_touch.subscribe().wait_for(|is_in_touch| !is_in_touch).await;
     }
 
     pub(crate) fn freshness(&self) -> Freshness {
@@ -124,7 +132,9 @@ impl LocalServer {
         let mut has_warned = false;
         loop {
             sleep(CHECK_INTERVAL).await;
-            let Freshness { staleness, age, .. } = self.freshness();
+            let Freshness { staleness, knows_leader, age } = self.freshness();
+            let is_in_touch = staleness == Staleness::Current && is_in_touch(knows_leader, millis(age));
+            self.gate.is_in_touch.send_if_modified(|last| std::mem::replace(last, is_in_touch) != is_in_touch);
             if staleness == std::mem::replace(&mut before, staleness) {
                 continue;
             }

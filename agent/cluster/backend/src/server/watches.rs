@@ -63,7 +63,7 @@ struct Waiters {
 }
 
 /// A registered watch of one topic; removed when dropped.
-pub(crate) struct Watch {
+pub struct Watch {
     registry: Arc<Registry>,
     topic: Topic,
     notify: Arc<Notify>,
@@ -137,7 +137,7 @@ impl Watches {
 
 impl Watch {
     /// Completes at the first change after this call, even one before the first poll.
-    pub(crate) fn changed(&self) -> Notified<'_> {
+    pub fn changed(&self) -> Notified<'_> {
         self.notify.notified()
     }
 }

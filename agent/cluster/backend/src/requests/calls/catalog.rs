@@ -15,7 +15,7 @@ use shared_api::catalog as api;
 use super::{AskConsul, Attempt, ConsulMethod, Read, retained};
 use crate::requests::calls::translation;
 use crate::requests::consul::{ReplyError, Server, reply};
-use crate::requests::permission::{Permission, reads_node, reads_service};
+use crate::requests::permission::{Permission, reads_instance, reads_node, reads_service};
 use crate::requests::{Error, ReadOptions, Reply};
 
 /// The nodes that have all of this metadata.
@@ -86,6 +86,10 @@ impl Read for ListServices {
 
     fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
         Ok(self.run(store).into_iter().filter(|(name, _)| reads_service(token, name)).collect())
+    }
+
+    fn is_readable(&self, services: &Self::Reply, token: &ReadFilter<'_>) -> bool {
+        services.keys().all(|name| reads_service(token, name))
     }
 }
 
@@ -204,6 +208,12 @@ impl Read for CatalogNode {
         Ok(readable_services(self.run(store), token))
     }
 
+    fn is_readable(&self, found: &Self::Reply, token: &ReadFilter<'_>) -> bool {
+        found.as_ref().is_none_or(|NodeServices { node, services }| {
+            reads_node(token, &node.fields.name) && services.iter().all(|it| reads_service(token, &it.fields.name))
+        })
+    }
+
     /// A caller may hold index 1 for a node that does not exist, so such a blocking query waits until it does.
     fn has_changed(&self, store: &Store, index: u64) -> bool {
         self.index(store) > index && (index != 1 || self.run(store).is_some())
@@ -277,9 +287,11 @@ impl Read for ServiceNodes {
     }
 
     fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
-        Ok(retained(self.run(store), |(node, service)| {
-            reads_node(token, &node.fields.name) && reads_service(token, &service.fields.name)
-        }))
+        Ok(retained(self.run(store), |(node, service)| reads_instance(token, node, service)))
+    }
+
+    fn is_readable(&self, instances: &Self::Reply, token: &ReadFilter<'_>) -> bool {
+        instances.iter().all(|(node, service)| reads_instance(token, node, service))
     }
 }
 

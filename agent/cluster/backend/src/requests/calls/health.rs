@@ -17,7 +17,7 @@ use super::catalog::{service_arguments, with_node_meta, with_nodes};
 use super::{AskConsul, Attempt, ConsulMethod, Read, retained};
 use crate::requests::calls::translation;
 use crate::requests::consul::{ReplyError, Server, reply, unsupported};
-use crate::requests::permission::{Permission, reads_node, reads_service};
+use crate::requests::permission::{Permission, reads_instance, reads_node, reads_service};
 use crate::requests::{AttemptError, Error, ReadOptions, Reply};
 
 /// The read whose reply a subscription follows.
@@ -32,6 +32,13 @@ impl HealthQuery {
         match self {
             Self::Service(call) => &call.service,
             Self::Connect(call) => &call.service,
+        }
+    }
+
+    pub fn topic(&self) -> Topic {
+        match self {
+            Self::Service(call) => call.topic(),
+            Self::Connect(call) => call.topic(),
         }
     }
 }
@@ -288,6 +295,10 @@ impl Read for ServiceHealth {
         Ok(readable_instances(self.run(store), token))
     }
 
+    fn is_readable(&self, instances: &Self::Reply, token: &ReadFilter<'_>) -> bool {
+        reads_all_instances(token, instances)
+    }
+
     fn select(instances: &mut Self::Reply, query: &ServiceQuery) {
         agent_query_rules::select(query, instances);
     }
@@ -304,7 +315,11 @@ impl ConsulMethod for ServiceHealth {
 }
 
 fn readable_instances(instances: Vec<InstanceHealth>, token: &ReadFilter<'_>) -> Vec<InstanceHealth> {
-    retained(instances, |it| reads_node(token, &it.node.fields.name) && reads_service(token, &it.service.fields.name))
+    retained(instances, |it| reads_instance(token, &it.node, &it.service))
+}
+
+fn reads_all_instances(token: &ReadFilter<'_>, instances: &[InstanceHealth]) -> bool {
+    instances.iter().all(|it| reads_instance(token, &it.node, &it.service))
 }
 
 /// Reads the proxies of a service, and its Connect-native instances.
@@ -341,6 +356,10 @@ impl Read for ConnectHealth {
     /// Consul: the service must be readable as well as its proxies.
     fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
         Ok(readable_instances(retained(self.run(store), |_| reads_service(token, &self.service)), token))
+    }
+
+    fn is_readable(&self, instances: &Self::Reply, token: &ReadFilter<'_>) -> bool {
+        instances.is_empty() || (reads_service(token, &self.service) && reads_all_instances(token, instances))
     }
 }
 

@@ -39,7 +39,7 @@ use shared_time::WallTime;
 
 use crate::requests::calls::health::HealthQuery;
 use crate::requests::consul::{ReplyError, Server, or_absent};
-use crate::requests::permission::Permission;
+use crate::requests::permission::{Extent, Permission};
 use crate::requests::{AnsweredBy, AttemptError, Error, ReadOptions, Reply};
 
 /// A read of the replicated state. Between our agents, its serde form carries the arguments and the reply.
@@ -68,6 +68,11 @@ pub trait Read: Clone + Debug + Serialize + DeserializeOwned + Send + Sync + 'st
 
     /// Returns the reply for a token that, by [`Self::permission`], may read only a part of it.
     fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error>;
+
+    /// Whether a token may read all of a reply that was read with other permissions. If in doubt, false.
+    fn is_readable(&self, _reply: &Self::Reply, token: &ReadFilter<'_>) -> bool {
+        self.permission().extent(token.token(), true).is_ok_and(|extent| extent == Extent::Whole)
+    }
 
     /// The estimated work of [`Self::run`] or [`Self::filter`], for `agent_runtime::bulk`.
     fn weight(&self, store: &Store) -> usize {
