@@ -34,6 +34,7 @@ OPERATIONS_MAX = 50
 REQUEST_LIMIT_S = 60
 # How long the client gets to notice that its servers are gone.
 OUTAGE_S = 3
+TOKEN_TTL_S = 30
 FILTERS_GROWTH_MAX_MIB = 128
 WAKE_LIMIT_S = 1
 # The list takes 4 s on the slow link, and may be read a second time.
@@ -183,6 +184,21 @@ def many_names(cluster: Testbed) -> Outcome:
     return Outcome(set(replies) == {(200, b"after")}, ", ".join(counts))
 
 
+def changed_policy(cluster: Testbed) -> Outcome:
+    names = [f"small-{it}" for it in range(20)]
+    register(cluster, [instance(name, 0, "small") for name in names])
+    names = [f"{name}.service.consul" for name in names] + ["external.node.consul"]
+    expect(all(resolves(cluster, name) for name in names), "DNS has failed before any fault")
+    policy = next(it["ID"] for it in cluster.get("acl/policies") if it["Name"] == "dns")
+    cluster.put(f"acl/policy/{policy}", {"Name": "dns", "Rules": RULES["dns"] + ' key "a" { policy = "read" }'})
+    time.sleep(TOKEN_TTL_S + 2)
+    expect(resolves(cluster, names[0]), "DNS has failed after the change")
+    stop_servers(cluster)
+    with ThreadPoolExecutor(len(names)) as pool:
+        served = sum(pool.map(partial(resolves, cluster), names))
+    return Outcome(served == len(names), f"{served} of {len(names)} names resolve")
+
+
 def hanging_disk(cluster: Testbed, follower: str) -> contextlib.AbstractContextManager[object]:
     return delayed_syncs(cluster, [follower], REQUEST_LIMIT_S)
 
@@ -255,6 +271,7 @@ CASES: dict[str, Callable[[Testbed], Outcome]] = {
     "many-filters": many_filters,
     "four-tokens": four_tokens,
     "many-names": many_names,
+    "changed-policy": changed_policy,
     "follower-disk": partial(trailing_follower, fault=hanging_disk),
     "follower-link": partial(trailing_follower, fault=lost_link),
     "list-server-killed": partial(broken_list, how=signal.SIGKILL),

@@ -12,7 +12,7 @@ pub(super) fn start(tasks: &Tasks) {
     let end = tasks.token();
     tasks.spawn("expiry", async move {
         while end.run_until_cancelled(sleep(INTERVAL)).await.is_some() {
-            weighted_cache::expire_all(clock::now());
+            end.run_until_cancelled(weighted_cache::expire_all(clock::now())).await;
         }
     });
 }

@@ -246,8 +246,14 @@ fn answers_beyond_the_subscriptions_are_revalidated_and_outlast_the_servers() {
         assert_eq!(answer.status, 200, "{path}: {}", answer.body);
         (answer.header("x-cache").unwrap().to_owned(), answer.body)
     };
+    // Each spelling of a name is a query of its own. Those of absent services would have only a small share.
+    let name = "abcdefghijklmnopqrst";
+    let body = json!({"Node": "other", "Address": "10.0.0.9", "Service": {"Service": name}});
+    assert_eq!(server.put("/v1/catalog/register", &body.to_string()).status, 200);
     for number in 0..agent_runtime::limits::SUBSCRIPTIONS.max() {
-        cached(&format!("/v1/health/service/{number}"));
+        let spell =
+            |(at, letter): (usize, char)| if (number >> at) & 1 == 1 { letter.to_ascii_uppercase() } else { letter };
+        cached(&format!("/v1/health/service/{}", name.char_indices().map(spell).collect::<String>()));
     }
     let rare = "/v1/catalog/service/web";
     for address in ["10.0.0.1", "10.0.0.2"] {

@@ -5,6 +5,7 @@
 
 mod abandoned_writes;
 mod access_limits;
+mod agent_cache;
 mod agent_tokens;
 mod anti_entropy;
 mod audit;

@@ -1,7 +1,8 @@
 //! A cache that limits its number of entries, their total weight, and the time for which an unused one stays.
 //!
 //! Its users lock it, and decide whether an entry is still valid. [`expire_all`] reaches every cache of the agent, so
-//! that one which nobody uses any more is emptied too.
+//! that one which nobody uses any more is emptied too. It works from the old end, in slices, so that no reader waits
+//! long for the lock.
 
 use std::borrow::Borrow;
 use std::hash::Hash;
@@ -12,9 +13,14 @@ use std::time::Duration;
 use lru::LruCache;
 use parking_lot::Mutex;
 use shared_time::Moment;
+use tokio::time::sleep;
 
 use crate::clock;
 use crate::scope::PerAgent;
+
+/// The most entries that expire while a cache is locked, and the pause in which its readers then get the lock.
+const SLICE_ENTRIES: usize = 128;
+const SLICE_PAUSE: Duration = Duration::from_millis(1);
 
 static CACHES: PerAgent<Mutex<Vec<Weak<dyn Expiring>>>> = PerAgent::new(Mutex::default);
 
@@ -48,7 +54,8 @@ struct Entry<V> {
 }
 
 pub trait Expiring: Send + Sync {
-    fn expire(&self, now: Moment);
+    /// Drops up to `count_max` expired entries, without a visit to the others. Returns their number.
+    fn expire(&self, now: Moment, count_max: usize) -> usize;
 }
 
 /// Lets [`expire_all`] reach a cache.
@@ -59,10 +66,12 @@ pub fn register(cache: Weak<impl Expiring + 'static>) {
 }
 
 /// Drops the expired entries of all caches.
-pub fn expire_all(now: Moment) {
+pub async fn expire_all(now: Moment) {
     let caches: Vec<_> = CACHES.lock().iter().filter_map(Weak::upgrade).collect();
     for cache in caches {
-        cache.expire(now);
+        while cache.expire(now, SLICE_ENTRIES) == SLICE_ENTRIES {
+            sleep(SLICE_PAUSE).await;
+        }
     }
 }
 
@@ -129,11 +138,14 @@ impl<K: Hash + Eq, V> WeightedCache<K, V> {
 }
 
 impl<K: Hash + Eq + Send, V: Send> Expiring for Mutex<WeightedCache<K, V>> {
-    fn expire(&self, now: Moment) {
+    fn expire(&self, now: Moment, count_max: usize) -> usize {
         let mut cache = self.lock();
-        while cache.entries.peek_lru().is_some_and(|(_, oldest)| now.since(oldest.used_at) > cache.limits.idle_time) {
+        let is_expired = |(_, entry): &(&K, &Entry<V>)| now.since(entry.used_at) > cache.limits.idle_time;
+        let count = cache.entries.iter().rev().take(count_max).take_while(is_expired).count();
+        for _ in 0..count {
             cache.remove_oldest();
         }
+        count
     }
 }
 
@@ -187,21 +199,21 @@ mod tests {
         check(&mut cache, &[], 0);
     }
 
-    #[test]
-    fn an_entry_expires_after_its_last_use() {
+    #[tokio::test]
+    async fn an_entry_expires_after_its_last_use() {
         let idle_time = Duration::from_secs(600);
         let cache = WeightedCache::shared(Limits { idle_time, ..LIMITS });
         for key in 1..=3 {
             cache.lock().insert(key, key, 10);
         }
         let inserted_at = clock::now();
-        expire_all(inserted_at);
+        expire_all(inserted_at).await;
         check(&mut cache.lock(), &[1, 2, 3], 30);
         let used_at = std::iter::repeat_with(clock::now).find(|now| *now > inserted_at).expect("the clock runs");
         assert_eq!(cache.lock().get_or_default(&1, 50), 1);
-        expire_all(used_at + idle_time);
+        expire_all(used_at + idle_time).await;
         check(&mut cache.lock(), &[1], 10);
-        expire_all(clock::now() + 2 * idle_time);
+        expire_all(clock::now() + 2 * idle_time).await;
         check(&mut cache.lock(), &[], 0);
     }
 }

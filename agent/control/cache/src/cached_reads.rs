@@ -2,7 +2,7 @@
 //!
 //! A result that a subscription keeps current is served at once. Otherwise the request is repeated, and its last
 //! result stands in for one that is late or fails. A result counts while its token has the permissions with which it
-//! was read.
+//! was read. After they change, it can only stand in, and only if the new ones allow all its rows.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,8 +16,10 @@ use shared_api::coordinate::CoordinateEntry;
 use tokio::time::{sleep, timeout};
 
 use crate::entry::Entry;
-use crate::feed::{FAILURE_PAUSE, Source, token_ttl};
-use crate::readers::{LastResult, Standing, State, States, Value};
+use crate::feed::machine::FAILURE_PAUSE;
+use crate::feed::source::Source;
+use crate::feed::state::{Standing, State};
+use crate::readers::{LastResult, States, Value};
 use crate::{AgentCache, Answer, Execution, Query};
 
 /// How long a request waits for the servers if its last result could be served instead. The time is below the shortest
@@ -80,12 +82,18 @@ impl Visit {
         if self.is_unrestricted { entry.readers.by_token.contains_key(&self.token) } else { self.is_known_to(entry) }
     }
 
-    fn standing(&self, query: &Query, backend: &Backend) -> Standing {
-        let visit = |entry: &mut Entry| entry.readers.visit(&self.token, token_ttl(backend));
+    /// `source` is the call of a query that has rows.
+    fn standing(&self, query: &Query, backend: &Backend, source: Option<&dyn Source>) -> Standing {
+        let visit = |entry: &mut Entry| entry.readers.visit(&self.token, backend.token_ttl());
+        // The token may have other rules in a remote datacenter than here.
+        let may_show = |answer: &Answer| match (source, &self.authorizer) {
+            (Some(source), Some(token)) if !backend.is_remote() => source.may_show(answer, token),
+            _ => false,
+        };
         query.inspect(|entry| self.may_see_last(entry).then(|| visit(entry))).flatten().unwrap_or_else(|| {
             query.change(|entry| {
                 if !self.may_see_last(entry) {
-                    entry.readers.admit(&self.token, self.authorizer.as_ref());
+                    entry.readers.admit(&self.token, self.authorizer.as_ref(), may_show);
                 }
                 visit(entry)
             })
@@ -190,7 +198,7 @@ impl Query {
 
     async fn current(&self, backend: &Backend, source: &dyn Source) -> Result<Cached<Answer>, Error> {
         let visit = Visit::new(backend).await?;
-        let (value, age) = match visit.standing(self, backend) {
+        let (value, age) = match visit.standing(self, backend, Some(source)) {
             Standing::Current(cached) => return Ok(Cached { age: Some(Duration::ZERO), ..cached }),
             Standing::Interrupted(last) => (last.value, Some(clock::now().since(last.current_at))),
             Standing::Unknown(last) => {
@@ -262,7 +270,7 @@ impl Query {
     /// Reads a request that cannot block, and so has no subscription.
     async fn fetch(&self, backend: &Backend, control: CacheControl, fetch: Fetch<Value>) -> Result<Aged, Error> {
         let visit = Visit::new(backend).await?;
-        let last = if let Standing::Unknown(last) = visit.standing(self, backend) { last } else { None };
+        let last = if let Standing::Unknown(last) = visit.standing(self, backend, None) { last } else { None };
         self.revalidate(backend, visit, last, control, fetch).await.inspect(|(_, age)| count_read(age.is_some()))
     }
 

@@ -109,6 +109,10 @@ impl From<Vec<u8>> for Encoded {
 }
 
 impl Encoded {
+    pub(crate) fn size(&self) -> usize {
+        self.parts.iter().map(Bytes::len).sum()
+    }
+
     pub fn bytes(&self) -> Bytes {
         match &*self.parts {
             [whole] => whole.clone(),

@@ -14,7 +14,7 @@ use rand::RngExt;
 use rand::rngs::SmallRng;
 use serde::Serialize;
 use shared_time::Moment;
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 
 use crate::entry::Entry;
 use crate::feed::connection::Connections;
@@ -32,6 +32,8 @@ pub(crate) struct Shared {
     pub(crate) renderings: Turns,
     /// Limits the subscriptions, so that most of the agent's blocking queries are left to its callers.
     pub(crate) feeds: Arc<Semaphore>,
+    /// Wakes one feed after the other when a query finds no slot, so that unused ones end without a timer.
+    pub(crate) crowding: Notify,
     pub(crate) has_views: bool,
     pub(crate) connections: Connections,
 }
@@ -53,8 +55,9 @@ impl AgentCache {
         let table = Mutex::new(Table::new(budget, row_key));
         let feeds = Arc::new(Semaphore::new(SUBSCRIPTIONS.max()));
         let renderings = Turns::new(&RENDERINGS);
-        let shared =
-            Arc::new(Shared { table, row_key, renderings, feeds, has_views, connections: Connections::default() });
+        let crowding = Notify::new();
+        let connections = Connections::default();
+        let shared = Arc::new(Shared { table, row_key, renderings, feeds, crowding, has_views, connections });
         weighted_cache::register(Arc::<Shared>::downgrade(&shared));
         Self(shared)
     }
@@ -75,8 +78,8 @@ impl AgentCache {
 }
 
 impl Expiring for Shared {
-    fn expire(&self, now: Moment) {
-        self.table.lock().expire(now);
+    fn expire(&self, now: Moment, count_max: usize) -> usize {
+        self.table.lock().expire(now, count_max)
     }
 }
 

@@ -4,13 +4,14 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_backend::{Error, ExecutedQuery, Reply};
+use agent_backend::ExecutedQuery;
 use agent_runtime::clock;
 use shared_acl::Authorizer;
 use shared_api::coordinate::CoordinateEntry;
 use shared_time::Moment;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
+use crate::feed::state::{Standing, State};
 use crate::{Answer, Cached, instances};
 
 /// A reader is forgotten when it has not read for three days, as in Consul.
@@ -40,6 +41,8 @@ pub(crate) struct LastResult {
     pub(crate) value: Value,
     /// The last moment at which the value was known to be current.
     pub(crate) current_at: Moment,
+    /// Whether the token has read the value with other permissions. It may lack rows, and so only stands in.
+    pub(crate) is_inherited: bool,
     /// Has one permit, so that at most one late request of this reader goes on in the background.
     pub(crate) late_request: Arc<Semaphore>,
 }
@@ -68,31 +71,6 @@ pub(crate) struct Subscription {
 }
 
 pub(crate) type States = watch::Receiver<State>;
-
-#[derive(Clone)]
-pub(crate) enum State {
-    Starting,
-    /// The answer, and the moment since which it has been followed without a gap.
-    Current(Cached<Answer>, Moment),
-    /// The view is moving to another server.
-    Moving,
-    /// Nothing keeps the answer current. Has the error of the last read, if one was tried.
-    Down(Option<Error>),
-}
-
-/// The state of the cache for one read of a token.
-pub(crate) enum Standing {
-    Current(Cached<Answer>),
-    /// The token's subscription is interrupted, so asking the servers is of no use.
-    Interrupted(LastResult),
-    Unknown(Option<LastResult>),
-}
-
-impl State {
-    pub(crate) fn current(&self) -> Option<&Cached<Answer>> {
-        if let Self::Current(cached, _) = self { Some(cached) } else { None }
-    }
-}
 
 impl Value {
     pub(crate) fn of_execution(execution: Execution) -> Self {
@@ -137,6 +115,10 @@ impl Readers {
         assert_eq!(self.bytes, bytes, "the weight of the readers differs from its sum");
     }
 
+    pub(crate) fn have_results(&self) -> bool {
+        self.by_token.values().any(|reader| reader.last.is_some())
+    }
+
     /// Whether a result names instances, datacenters or coordinates. The entry knows that of rows.
     pub(crate) fn have_content(&self) -> bool {
         self.by_token.values().filter_map(|reader| reader.last.as_ref()).any(|last| match &last.value {
@@ -152,42 +134,33 @@ impl Readers {
         self.by_token.values().filter_map(Reader::rows).map(id).chain(current)
     }
 
-    /// Makes a token a reader with these permissions, and drops what it has read with others. A view that a blocking
-    /// query has started stays, since its server follows the token's permissions.
-    pub(crate) fn admit(&mut self, token: &Arc<str>, authorizer: Option<&Arc<Authorizer>>) {
+    /// Makes a token a reader with these permissions. Rows that it has read with others stay if `may_show` allows all of
+    /// them. A view that a blocking query has started stays too, since its server follows the token's permissions.
+    pub(crate) fn admit(
+        &mut self,
+        token: &Arc<str>,
+        authorizer: Option<&Arc<Authorizer>>,
+        may_show: impl FnOnce(&Answer) -> bool,
+    ) {
         let is_down = self.subscriptions.get(token).is_some_and(|it| matches!(*it.states.borrow(), State::Down(_)));
-        if is_down || self.by_token.contains_key(token) {
-            self.remove(token);
-        }
-        let reader = Reader { authorizer: authorizer.cloned(), last: None, read_at: clock::now() };
+        let before = if is_down || self.by_token.contains_key(token) { self.take(token) } else { None };
+        let kept = before.filter(|reader| reader.rows().is_some_and(|it| may_show(&it.reply.answer)));
+        let last = kept.and_then(|reader| reader.last).map(|last| LastResult { is_inherited: true, ..last });
+        let reader = Reader { authorizer: authorizer.cloned(), last, read_at: clock::now() };
         self.bytes += reader.weight(token);
         self.by_token.insert(Arc::clone(token), reader);
     }
 
-    /// Counts a read. A result without a subscription of its own is current for up to `token_ttl`, while that of
-    /// another token has the same index. After a gap, that index may stand for another history.
+    /// Counts a read.
     pub(crate) fn visit(&mut self, token: &str, token_ttl: Option<Duration>) -> Standing {
         let now = clock::now();
         let Some(reader) = self.by_token.get_mut(token) else { return Standing::Unknown(None) };
         reader.read_at = now;
-        match (self.subscriptions.get(token).map(|it| it.states.borrow()).as_deref(), &reader.last) {
-            (Some(State::Current(cached, _)), _) => return Standing::Current(cached.clone()),
-            (Some(State::Moving | State::Down(_)), Some(last)) => return Standing::Interrupted(last.clone()),
-            _ => {}
-        }
-        if let (Some(cached), Some(last), Some(other)) =
-            (reader.rows(), &reader.last, self.subscriptions.values().next())
-            && let State::Current(seen, since) = &*other.states.borrow()
-            && seen.reply.index == cached.reply.index
-            && last.current_at >= *since
-            && token_ttl.is_none_or(|ttl| now.since(last.current_at) < ttl)
-        {
-            // The result is as current as the server of that subscription.
-            let Reply { known_leader, last_contact_ms, .. } = seen.reply;
-            let reply = Reply { known_leader, last_contact_ms, ..cached.reply.clone() };
-            return Standing::Current(Cached { reply, ..*cached });
-        }
-        Standing::Unknown(reader.last.clone())
+        let own = self.subscriptions.get(token);
+        let standing = Standing::of(own.map(|it| it.states.borrow()).as_deref(), reader.last.as_ref());
+        let Standing::Unknown(Some(last)) = &standing else { return standing };
+        let other = self.subscriptions.values().next();
+        other.and_then(|it| it.states.borrow().confirm(last, token_ttl, now)).map_or(standing, Standing::Current)
     }
 
     /// Replaces the last result of a reader, unless that is newer than `current_at`.
@@ -195,8 +168,9 @@ impl Readers {
         let Some(reader) = self.by_token.get_mut(token) else { return };
         if reader.last.as_ref().is_none_or(|last| last.current_at <= current_at) {
             self.bytes -= reader.weight(token);
+            let late_request = || Arc::new(Semaphore::new(1));
             reader.last =
-                value.map(|value| LastResult { value, current_at, late_request: Arc::new(Semaphore::new(1)) });
+                value.map(|value| LastResult { value, current_at, is_inherited: false, late_request: late_request() });
             self.bytes += reader.weight(token);
         }
     }
@@ -212,7 +186,15 @@ impl Readers {
         }
     }
 
-    pub(crate) fn unsubscribe(&mut self, token: &str) {
+    /// Removes the subscription of a feed that has ended, and a reader for which it has found nothing.
+    pub(crate) fn end_feed(&mut self, token: &str) {
+        self.unsubscribe(token);
+        if self.by_token.get(token).is_some_and(|reader| reader.last.is_none()) {
+            self.remove(token);
+        }
+    }
+
+    fn unsubscribe(&mut self, token: &str) {
         if self.subscriptions.get(token).is_some_and(|it| it.states.borrow().current().is_some()) {
             self.publish(token, State::Down(None));
         }
@@ -221,9 +203,16 @@ impl Readers {
     }
 
     pub(crate) fn remove(&mut self, token: &str) {
+        self.take(token);
+    }
+
+    /// Removes a token's subscription and its reader, and returns that with its last result.
+    fn take(&mut self, token: &str) -> Option<Reader> {
         self.unsubscribe(token);
-        self.bytes -= self.by_token.remove(token).map_or(0, |reader| reader.weight(token));
+        let reader = self.by_token.remove(token)?;
+        self.bytes -= reader.weight(token);
         self.by_token.shrink_to(2 * self.by_token.len());
+        Some(reader)
     }
 
     /// Returns whether a reader was idle.

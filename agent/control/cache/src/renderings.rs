@@ -12,6 +12,7 @@ use futures_util::FutureExt;
 use lru::LruCache;
 use tokio::sync::Mutex as AsyncMutex;
 
+use crate::entry::Content;
 use crate::{Encoded, Query};
 
 /// A variant keeps its newest renderings within these limits, and at least one. It has several for tokens that see
@@ -24,6 +25,8 @@ const VARIANTS_MIN: usize = 8;
 const VARIANTS_BYTES_MAX: usize = 8 << 20;
 /// The approximate memory of a variant without its name and renderings.
 const VARIANT_BYTES: usize = 512;
+/// The size of an empty list or of `null` is at most this, also in gzip.
+const EMPTY_BODY_BYTES_MAX: usize = 32;
 
 #[derive(Default)]
 pub(crate) struct Variants {
@@ -53,6 +56,17 @@ struct Rendering {
 impl Variants {
     pub(crate) fn weight(&self) -> usize {
         self.bytes
+    }
+
+    /// Judges by the size of the renderings. None without a variant.
+    pub(crate) fn content(&self) -> Option<Content> {
+        let mut renderings =
+            self.by_name.as_ref()?.iter().flat_map(|(_, variant)| variant.renderings.0.iter()).peekable();
+        if renderings.peek().is_none() {
+            return Some(Content::Awaited);
+        }
+        let has_rows = renderings.any(|rendering| rendering.body.size() > EMPTY_BODY_BYTES_MAX);
+        Some(if has_rows { Content::Found } else { Content::Empty })
     }
 
     pub(crate) fn assert_invariants(&self) {

@@ -62,6 +62,10 @@ impl Rows {
         self.rows_bytes + self.answers_bytes
     }
 
+    pub(crate) fn have_answers(&self) -> bool {
+        !self.answers.is_empty()
+    }
+
     /// Whether an answer is more than an empty list, which has no row, or an empty map, which is a row of one byte.
     pub(crate) fn have_content(&self) -> bool {
         self.known.rows.iter().any(|row| row.bytes.len() > 1)

@@ -1,8 +1,9 @@
 //! The entries of the cache, and their one budget.
 //!
-//! Beyond the budget, the least recently used entries are *trimmed* to what their readers need in an outage. Only when
-//! all are trimmed is an entry with readers evicted: first the *misses*, since a caller needs no permission to make up
-//! names. The table is locked before an entry, never after it.
+//! A caller needs no permission to make up names, so *empty* entries have a small share, and beyond the budget they go
+//! first. Next, the least recently used entries are *trimmed* to what their readers need in an outage. Only when all are
+//! trimmed is another entry with readers evicted. Each of these orders is a list, so that nothing scans the table.
+//! The table is locked before an entry, never after it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,15 +17,24 @@ use parking_lot::Mutex;
 use shared_api::conditions::Kind;
 use shared_time::Moment;
 
-use crate::entry::{Entry, Weight};
+use crate::entry::{Content, Entry, Weight};
+use crate::readers::IDLE_TIME_MAX;
 
 /// The most memory that only speeds up reads, however large the budget is.
 const SPARE_BYTES_MAX: usize = 192 << 20;
+/// Empty entries take at most the budget divided by this, and at most this many bytes: about 2,500 with subscriptions.
+const EMPTY_SHARE: usize = 16;
+const EMPTY_BYTES_MAX: usize = 16 << 20;
+/// Beyond this number, entries that await their first result count as empty in a full table. While the servers are
+/// slow, nothing tells made-up names from others.
+const AWAITED_MAX: usize = 256;
+/// An entry that is being read forgets its idle readers this often.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(3_600);
 /// An unread entry is trimmed after this time. That is longer than a blocking query waits, so that the next rendering
 /// can copy rows from the last one.
 const SPARE_TIME_MAX: Duration = Duration::from_secs(15 * 60);
 /// Builds with debug assertions check a table and an entry up to these sizes after each change, which bounds the cost.
-/// A larger table is checked when it expires entries.
+/// A larger table is checked when it has expired entries.
 const CHECKED_SLOTS_MAX: usize = 64;
 const CHECKED_ENTRY_BYTES_MAX: usize = 64 << 10;
 
@@ -32,9 +42,10 @@ pub(crate) type SharedEntry = Arc<Mutex<Entry>>;
 
 pub(crate) struct Table {
     slots: LruCache<Bytes, Slot>,
-    /// The entries that have changed since they were last trimmed.
-    untrimmed: LruCache<Bytes, ()>,
-    misses: LruCache<Bytes, ()>,
+    /// The entries that have changed since they were last trimmed, with the time of that change or of a later read.
+    untrimmed: LruCache<Bytes, Moment>,
+    empty: LruCache<Bytes, ()>,
+    awaited: LruCache<Bytes, ()>,
     pub(crate) weight: Weight,
     budget: usize,
     row_key: RowKey,
@@ -44,7 +55,9 @@ struct Slot {
     key: Bytes,
     entry: SharedEntry,
     weight: Weight,
+    content: Content,
     read_at: Moment,
+    swept_at: Moment,
 }
 
 impl Table {
@@ -52,7 +65,8 @@ impl Table {
         Self {
             slots: LruCache::unbounded(),
             untrimmed: LruCache::unbounded(),
-            misses: LruCache::unbounded(),
+            empty: LruCache::unbounded(),
+            awaited: LruCache::unbounded(),
             weight: Weight::default(),
             budget,
             row_key,
@@ -63,9 +77,23 @@ impl Table {
     pub(crate) fn find(&mut self, key: &[u8], now: Moment) -> Option<SharedEntry> {
         let slot = self.slots.get_mut(key)?;
         slot.read_at = now;
-        self.untrimmed.promote(key);
-        self.misses.promote(key);
-        Some(Arc::clone(&slot.entry))
+        if now.since(slot.swept_at) > SWEEP_INTERVAL {
+            slot.swept_at = now;
+            let has_forgotten = slot.entry.lock().readers.forget_idle(now);
+            if has_forgotten {
+                self.trim(key);
+                return self.find(key, now);
+            }
+        }
+        if let Some(used_at) = self.untrimmed.get_mut(key) {
+            *used_at = now;
+        }
+        let entry = Arc::clone(&slot.entry);
+        let content = slot.content;
+        if let Some(list) = self.list_of(content) {
+            list.promote(key);
+        }
+        Some(entry)
     }
 
     /// Returns an entry that is about to change, and adds it if need be. [`Self::settle`] must follow the change.
@@ -75,8 +103,15 @@ impl Table {
         }
         let entry = SharedEntry::default();
         let key = Bytes::copy_from_slice(key);
-        let slot =
-            Slot { key: key.clone(), entry: Arc::clone(&entry), weight: Weight::default(), read_at: clock::now() };
+        let now = clock::now();
+        let slot = Slot {
+            key: key.clone(),
+            entry: Arc::clone(&entry),
+            weight: Weight::default(),
+            content: Content::Found,
+            read_at: now,
+            swept_at: now,
+        };
         self.slots.put(key, slot);
         entry
     }
@@ -88,7 +123,7 @@ impl Table {
             return;
         };
         if !self.untrimmed.contains(key) {
-            self.untrimmed.put(slot.key.clone(), ());
+            self.untrimmed.put(slot.key.clone(), clock::now());
         }
         // An entry that cannot fit displaces no other.
         let weight = self.weigh(key);
@@ -103,29 +138,37 @@ impl Table {
         self.make_room();
     }
 
-    /// Forgets idle readers, and trims idle entries.
-    pub(crate) fn expire(&mut self, now: Moment) {
-        let is_due = |(key, slot): &(&Bytes, &Slot)| {
-            let has_forgotten = slot.entry.lock().readers.forget_idle(now);
-            has_forgotten || (now.since(slot.read_at) > SPARE_TIME_MAX && self.untrimmed.contains(*key))
-        };
-        for key in self.slots.iter().filter(is_due).map(|(key, _)| key.clone()).collect::<Vec<_>>() {
-            self.trim(&key);
+    /// Trims or removes up to `count_max` unread entries, the oldest first. Returns their number.
+    pub(crate) fn expire(&mut self, now: Moment, count_max: usize) -> usize {
+        let mut count = 0;
+        while count < count_max {
+            let unused = self.untrimmed.peek_lru().filter(|(_, used_at)| now.since(**used_at) > SPARE_TIME_MAX);
+            let unread = self.slots.peek_lru().filter(|(_, slot)| now.since(slot.read_at) > IDLE_TIME_MAX);
+            match (unread.map(|(key, _)| key.clone()), unused.map(|(key, _)| key.clone())) {
+                (Some(key), _) => self.remove(&key),
+                (None, Some(key)) => _ = self.trim(&key),
+                (None, None) => break,
+            }
+            count += 1;
         }
         self.make_room();
-        if cfg!(debug_assertions) {
+        if cfg!(debug_assertions) && (1..count_max).contains(&count) {
             self.assert_invariants();
         }
+        count
     }
 
     fn assert_invariants(&self) {
-        let weights = || self.slots.iter().map(|(_, slot)| slot.weight);
-        let all: usize = weights().map(|weight| weight.all).sum();
-        let spare: usize = weights().map(|weight| weight.spare).sum();
-        assert_eq!((self.weight.all, self.weight.spare), (all, spare), "the weight of the table differs from its sum");
+        let slots = || self.slots.iter().map(|(_, slot)| slot);
+        let sum = slots().fold(Weight::default(), |sum, slot| sum.replaced(Weight::default(), slot.weight));
+        assert_eq!(self.weight, sum, "the weight of the table differs from its sum");
         assert!(!self.exceeds(self.weight), "the table exceeds its budget");
-        for (key, ()) in self.untrimmed.iter().chain(&self.misses) {
-            assert!(self.slots.contains(key), "a removed entry is still listed");
+        assert!(self.surplus_empty().is_none(), "the empty entries exceed their share");
+        assert!(self.untrimmed.iter().all(|(key, _)| self.slots.contains(key)), "a removed entry is still listed");
+        for (list, content) in [(&self.empty, Content::Empty), (&self.awaited, Content::Awaited)] {
+            let members = || slots().filter(|slot| slot.content == content);
+            let is_complete = members().count() == list.len() && members().all(|slot| list.contains(&slot.key));
+            assert!(is_complete, "the list of {content:?} entries differs from the table");
         }
     }
 
@@ -133,15 +176,28 @@ impl Table {
         weight.all > self.budget || weight.spare > SPARE_BYTES_MAX
     }
 
+    fn list_of(&mut self, content: Content) -> Option<&mut LruCache<Bytes, ()>> {
+        match content {
+            Content::Empty => Some(&mut self.empty),
+            Content::Awaited => Some(&mut self.awaited),
+            Content::Found => None,
+        }
+    }
+
     fn make_room(&mut self) {
-        while self.exceeds(self.weight) {
-            if let Some((key, ())) = self.untrimmed.pop_lru() {
+        loop {
+            if let Some(key) = self.surplus_empty() {
+                metrics::counter!("quorate.cache.empty.evicted").increment(1);
+                self.remove(&key);
+            } else if !self.exceeds(self.weight) {
+                break;
+            } else if let Some((key, _)) = self.untrimmed.pop_lru() {
                 metrics::counter!("quorate.cache.replies.evicted").increment(1);
                 if self.slots.peek(&key).is_some_and(|slot| slot.entry.lock().instances.is_some()) {
                     metrics::counter!("quorate.cache.dns.evicted").increment(1);
                 }
                 self.trim(&key);
-            } else if let Some(key) = self.next_to_evict() {
+            } else if let Some(key) = oldest(&self.awaited).or_else(|| Some(self.slots.peek_lru()?.0.clone())) {
                 self.evict(&key);
             }
         }
@@ -151,10 +207,12 @@ impl Table {
         }
     }
 
-    /// The newest miss is spared, because it may be a query that waits for its first result.
-    fn next_to_evict(&self) -> Option<Bytes> {
-        let miss = self.misses.peek_lru().filter(|_| self.misses.len() > 1).map(|(key, ())| key);
-        miss.or_else(|| self.slots.peek_lru().map(|(key, _)| key)).cloned()
+    /// The next empty entry to evict, if these exceed their share or the table its budget.
+    fn surplus_empty(&self) -> Option<Bytes> {
+        let share = (self.budget / EMPTY_SHARE).min(EMPTY_BYTES_MAX);
+        let is_full = self.weight.all > self.budget;
+        let empty = (is_full || self.weight.empty > share).then(|| oldest(&self.empty)).flatten();
+        empty.or_else(|| (is_full && self.awaited.len() > AWAITED_MAX).then(|| oldest(&self.awaited)).flatten())
     }
 
     /// Trims an entry, or removes it if it has no reader. Returns the weight that is left.
@@ -178,10 +236,11 @@ impl Table {
 
     fn remove(&mut self, key: &[u8]) {
         self.untrimmed.pop(key);
-        self.misses.pop(key);
         let Some(slot) = self.slots.pop(key) else { return };
-        self.weight.all -= slot.weight.all;
-        self.weight.spare -= slot.weight.spare;
+        if let Some(list) = self.list_of(slot.content) {
+            list.pop(key);
+        }
+        self.weight = self.weight.replaced(slot.weight, Weight::default());
         // Requests and feeds may still refer to the entry. Emptying it frees its memory, and ends the feeds.
         *slot.entry.lock() = Entry::default();
     }
@@ -189,19 +248,30 @@ impl Table {
     fn weigh(&mut self, key: &[u8]) -> Weight {
         let Some(slot) = self.slots.peek_mut(key) else { return Weight::default() };
         let entry = slot.entry.lock();
-        if !entry.is_miss() {
-            self.misses.pop(key);
-        } else if !self.misses.contains(key) {
-            self.misses.put(slot.key.clone(), ());
-        }
-        let before = std::mem::replace(&mut slot.weight, entry.weight(key));
-        self.weight.all = self.weight.all - before.all + slot.weight.all;
-        self.weight.spare = self.weight.spare - before.spare + slot.weight.spare;
-        if cfg!(debug_assertions) && slot.weight.all <= CHECKED_ENTRY_BYTES_MAX {
+        let content = entry.content();
+        let weight = entry.weight(key, content);
+        if cfg!(debug_assertions) && weight.all <= CHECKED_ENTRY_BYTES_MAX {
             entry.assert_invariants();
         }
-        slot.weight
+        drop(entry);
+        self.weight = self.weight.replaced(std::mem::replace(&mut slot.weight, weight), weight);
+        let before = std::mem::replace(&mut slot.content, content);
+        if before != content {
+            let key = slot.key.clone();
+            if let Some(list) = self.list_of(before) {
+                list.pop(&key);
+            }
+            if let Some(list) = self.list_of(content) {
+                list.put(key, ());
+            }
+        }
+        weight
     }
+}
+
+/// The least recently used entry of a list. The last one is spared, because its request may still be at work.
+fn oldest(list: &LruCache<Bytes, ()>) -> Option<Bytes> {
+    list.peek_lru().filter(|_| list.len() > 1).map(|(key, ())| key.clone())
 }
 
 #[cfg(test)]

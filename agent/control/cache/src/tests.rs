@@ -5,19 +5,23 @@ use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_backend::calls::Read;
 use agent_backend::calls::health::ServiceHealth;
 use agent_backend::testing::{Server, soon};
 use agent_backend::{Backend, ETag, Error, LazyAnswer, ReadOptions, Reply};
 use agent_runtime::limits::SUBSCRIPTIONS;
 use agent_runtime::scope::Scope;
-use agent_runtime::{clock, conditions, weighted_cache};
+use agent_runtime::weighted_cache::{self, Expiring};
+use agent_runtime::{clock, conditions};
 use agent_store::command::{NodeFields, Registration, ServiceFields};
 use agent_store::query::InstanceHealth;
 use bytes::Bytes;
 use proptest::prelude::*;
-use shared_acl::Authorizer;
+use shared_acl::{Authorizer, DefaultPolicy, Rules};
 
-use crate::readers::{IDLE_TIME_MAX, Readers, Standing, State, Value};
+use crate::feed::source::Source;
+use crate::feed::state::{Standing, State};
+use crate::readers::{IDLE_TIME_MAX, Readers, Value};
 use crate::renderings::RENDERINGS_MAX;
 use crate::{AgentCache, Answer, CacheControl, Cached, Encoded, Execution, Instances, Query, Row};
 
@@ -221,6 +225,7 @@ async fn plain_reads_and_renderings_never_evict_a_cached_answer() {
 #[tokio::test]
 async fn an_answer_above_the_budget_is_served_and_evicts_no_other() {
     let agent = Agent::start(100_000).await;
+    agent.register(0, 0, 0).await;
     agent.register(1, 0, 200_000).await;
     agent.cached(0, 0).await;
     assert!(agent.cached(1, 0).await.reply.answer.weight() > 200_000);
@@ -246,15 +251,46 @@ async fn a_blocking_query_above_the_budget_waits_at_the_server() {
 }
 
 #[tokio::test]
-async fn made_up_names_evict_each_other_and_no_answer_with_rows() {
-    let agent = Agent::start(100_000).await;
-    agent.register(0, 0, 0).await;
-    agent.cached(0, 0).await;
-    for service in 1..100 {
-        agent.cached(service, 1).await;
+async fn made_up_names_keep_to_their_share_and_displace_no_answer_or_rendering() {
+    const BUDGET: usize = 400_000;
+    // The first size leaves room for more than the share, and the second for less.
+    for size in [0, 185_000] {
+        let agent = Agent::start(BUDGET).await;
+        agent.register(0, 0, 0).await;
+        agent.register(1, 0, size).await;
+        agent.cached(0, 0).await;
+        agent.render(1, &agent.plain(1, 0).await, 0).await;
+        let before = agent.counted();
+        for service in 2..300 {
+            match service % 3 {
+                0 => drop(agent.cached(service, 1).await),
+                1 => agent.render(service, &agent.plain(service, 0).await, 0).await,
+                _ => drop(
+                    agent
+                        .query(service)
+                        .rendered_or::<Error>("", 1, Some(ETag(1)), |_| Ok(b"[]".to_vec().into()))
+                        .await,
+                ),
+            }
+        }
+        assert!(agent.counted() - before <= BUDGET / 16, "{} after {before}", agent.counted());
+        assert_eq!([0, 3, 297].map(|service| agent.has_reader(service)), [true, false, true]);
+        assert_eq!(agent.query(1).renderings("0").etags().len(), 1);
+        assert!(!has_eviction_condition());
     }
-    assert_eq!([0, 1, 99].map(|service| agent.has_reader(service)), [true, false, true]);
-    assert!(has_eviction_condition());
+}
+
+#[tokio::test]
+async fn names_that_await_a_result_displace_no_rendering_even_if_its_readers_find_nothing() {
+    let agent = Agent::start(1_000_000).await;
+    agent.cached(0, 0).await;
+    agent.text("k", at(1, 0), &"x".repeat(100_000)).await;
+    agent.cached(1, 0).await;
+    for service in 2..2_000 {
+        agent.query(service).change(|entry| entry.readers.admit(&"token".into(), None, |_| false));
+    }
+    assert_eq!([2, 1_999].map(|service| agent.has_reader(service)), [false, true]);
+    assert_eq!(agent.query(0).renderings("k").etags().len(), 1);
 }
 
 #[tokio::test]
@@ -272,10 +308,68 @@ async fn a_cached_answer_stays_for_three_days_and_a_plain_one_for_minutes() {
     let agent = Agent::start(usize::MAX).await;
     agent.cached(0, 0).await;
     agent.plain(1, 0).await;
-    weighted_cache::expire_all(clock::now() + (IDLE_TIME_MAX - Duration::from_secs(60)));
+    weighted_cache::expire_all(clock::now() + (IDLE_TIME_MAX - Duration::from_secs(60))).await;
     assert!(agent.has_reader(0) && agent.query(1).entry.is_none());
-    weighted_cache::expire_all(clock::now() + (IDLE_TIME_MAX + Duration::from_secs(60)));
+    weighted_cache::expire_all(clock::now() + (IDLE_TIME_MAX + Duration::from_secs(60))).await;
     assert_eq!(agent.counted(), 0);
+}
+
+#[tokio::test]
+async fn expiry_takes_the_oldest_entries_in_slices_and_locks_no_other() {
+    let agent = Agent::start(usize::MAX).await;
+    for service in 0..300 {
+        agent.plain(service, 0).await;
+    }
+    let cache = agent.query(0).cache;
+    let last_read = agent.query(0).entry.unwrap();
+    let later = clock::now() + Duration::from_secs(3_600);
+    {
+        let _locked = last_read.lock();
+        assert_eq!([cache.expire(clock::now(), 10), cache.expire(later, 10)], [0, 10]);
+    }
+    assert_eq!([0, 1, 10, 11].map(|service| agent.query(service).entry.is_some()), [true, false, false, true]);
+    weighted_cache::expire_all(later).await;
+    assert_eq!(agent.counted(), 0);
+}
+
+#[tokio::test]
+async fn an_entry_that_is_being_read_forgets_its_idle_readers() {
+    let agent = Agent::start(usize::MAX).await;
+    agent.cached(0, 0).await;
+    agent.cached(0, 1).await;
+    let query = agent.query(0);
+    let later = clock::now() + IDLE_TIME_MAX + Duration::from_secs(60);
+    let active = agent.backend(1).secret();
+    query.inspect(|entry| entry.readers.by_token.get_mut(&active).unwrap().read_at = later);
+    let key = agent_codec::encode(&((ServiceHealth::METHOD, call(0)), agent.server.backend.datacenter()));
+    assert!(query.cache.table.lock().find(&key, later).is_some());
+    assert_eq!([0, 1].map(|token| query.has_reader(&agent.backend(token).secret())), [false, true]);
+}
+
+#[tokio::test]
+async fn a_result_outlasts_a_change_of_permissions_that_allows_its_rows_but_only_stands_in() {
+    let agent = Agent::start(usize::MAX).await;
+    agent.register(0, 0, 0).await;
+    agent.register(0, 1, 0).await;
+    let service = r#"service "service-0" { policy = "read" }"#;
+    let nodes = r#"node_prefix "" { policy = "read" }"#;
+    let cases = [
+        (format!("{service} {nodes}"), true),
+        (format!(r#"{service} {nodes} node "other" {{ policy = "deny" }}"#), true),
+        (format!(r#"{service} {nodes} node "node-1" {{ policy = "deny" }}"#), false),
+        (nodes.to_owned(), false),
+    ];
+    agent.cached(0, 0).await;
+    for ((rules, is_kept), number) in cases.into_iter().zip(1..) {
+        agent.cached(0, number).await;
+        let token = agent.backend(number).secret();
+        let next = Arc::new(Authorizer::new([&Rules::parse(&rules).unwrap()], DefaultPolicy::Deny));
+        let standing = agent.query(0).change(|entry| {
+            entry.readers.admit(&token, Some(&next), |answer| call(0).may_show(answer, &next));
+            entry.readers.visit(&token, None)
+        });
+        assert!(matches!(standing, Standing::Unknown(last) if last.is_some() == is_kept), "{rules}");
+    }
 }
 
 #[tokio::test]
@@ -334,7 +428,7 @@ async fn an_unrestricted_read_leaves_no_result_for_narrower_permissions() {
     let (token, name) = (backend.secret(), ("web", ""));
     let query = || agent.cache.query_of(&backend, &("PreparedQuery.Execute", name));
     let other_permissions = Arc::new(Authorizer::unrestricted());
-    query().change(|entry| entry.readers.admit(&token, Some(&other_permissions)));
+    query().change(|entry| entry.readers.admit(&token, Some(&other_permissions), |_| true));
     let control = CacheControl { max_age: Duration::MAX, stale_if_error: Duration::MAX };
     agent.cache.execution(&backend, name, control, Box::pin(async { Ok(Execution::NotFound) })).await.unwrap();
     assert_eq!(query().inspect(|entry| entry.readers.by_token[&token].last.is_some()), Some(false));
@@ -345,12 +439,12 @@ fn a_result_is_only_for_its_token_and_permissions() {
     let [before, after] = [(); 2].map(|()| Arc::new(Authorizer::unrestricted()));
     let mut readers = Readers::default();
     let has_result = |readers: &mut Readers, token| matches!(readers.visit(token, None), Standing::Unknown(Some(_)));
-    readers.admit(&"one".into(), Some(&before));
-    readers.admit(&"two".into(), Some(&before));
+    readers.admit(&"one".into(), Some(&before), |_| true);
+    readers.admit(&"two".into(), Some(&before), |_| true);
     readers.put("one", Some(Value::Datacenters([].into())), clock::now());
     assert_eq!([has_result(&mut readers, "one"), has_result(&mut readers, "two")], [true, false]);
     assert_eq!([&before, &after].map(|now| readers.by_token["one"].has_permissions(Some(now))), [true, false]);
-    readers.admit(&"one".into(), Some(&after));
+    readers.admit(&"one".into(), Some(&after), |_| true);
     assert!(!has_result(&mut readers, "one"));
 }
 

@@ -8,7 +8,8 @@ use rand::RngExt;
 use rand::rngs::SmallRng;
 use tokio::time::timeout;
 
-use crate::readers::{State, States};
+use crate::feed::state::State;
+use crate::readers::States;
 use crate::{Answer, Query};
 
 /// The outcome of a blocking query on a view.
@@ -39,7 +40,7 @@ impl Query {
         if timeout(wait + jitter, until_view_passes(&mut states, backend, options.min_index)).await == Ok(None) {
             return Viewed::AskServers { wait: until.since(clock::now()).max(PROBE_WAIT) };
         }
-        let last = streamed(&states.borrow()).cloned();
+        let last = states.borrow().streamed().cloned();
         match last {
             // The view's server may be a follower that lags behind the index that the caller has from the leader. The
             // servers are asked in that case.
@@ -47,10 +48,6 @@ impl Query {
             _ => Viewed::AskServers { wait: PROBE_WAIT },
         }
     }
-}
-
-pub(crate) fn streamed(state: &State) -> Option<&Reply<Answer>> {
-    state.current().filter(|it| it.is_streamed).map(|it| &it.reply)
 }
 
 /// Waits until a view has passed `min_index`. None if the view is closed, or may never reach that index.
@@ -68,5 +65,5 @@ async fn until_view_passes(states: &mut States, backend: &Backend, min_index: u6
 
 async fn index_of_view(states: &mut States) -> Option<u64> {
     let state = states.wait_for(|state| !matches!(state, State::Starting | State::Moving)).await.ok()?;
-    streamed(&state).map(|reply| reply.index)
+    state.streamed().map(|reply| reply.index)
 }

@@ -26,7 +26,7 @@ const PING_TIMEOUT: Duration = Duration::from_secs(3);
 const WINDOW_BYTES: u32 = 1 << 20;
 
 /// The open connections by server, and by whether TLS was required. After a reload switches TLS on, no token thus
-/// travels on an older plain connection.
+/// travels on an older plain connection, which closes at its next ping.
 #[derive(Default)]
 pub(crate) struct Connections(Mutex<HashMap<(SocketAddr, bool), Weak<Connection>>>);
 
@@ -76,6 +76,7 @@ async fn drive(
     pool: &Pool,
     opened: &watch::Sender<Option<SendRequest<Bytes>>>,
 ) -> Result<(), Error> {
+    let was_tls_required = pool.always_encrypts();
     let mut builder = h2::client::Builder::new();
     builder.enable_push(false).initial_window_size(WINDOW_BYTES).initial_connection_window_size(WINDOW_BYTES);
     let (requests, mut connection) = builder.handshake(pool.open_grpc(server).await?).await?;
@@ -85,12 +86,15 @@ async fn drive(
     tokio::select! {
         biased;
         result = connection => Ok(result?),
-        () = until_silent(pings) => Err(Error::Silent(PING_TIMEOUT)),
+        result = ping_while(pings, || was_tls_required || !pool.always_encrypts()) => result,
     }
 }
 
-async fn until_silent(mut pings: PingPong) {
-    while matches!(timeout(PING_TIMEOUT, pings.ping(Ping::opaque())).await, Ok(Ok(_))) {
+/// Fails if the server falls silent.
+async fn ping_while(mut pings: PingPong, is_wanted: impl Fn() -> bool) -> Result<(), Error> {
+    while is_wanted() {
+        timeout(PING_TIMEOUT, pings.ping(Ping::opaque())).await.map_err(|_| Error::Silent(PING_TIMEOUT))??;
         sleep(PING_INTERVAL).await;
     }
+    Ok(())
 }

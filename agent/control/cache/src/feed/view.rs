@@ -1,33 +1,28 @@
-//! Keeps one view current. Each subscription begins with a snapshot, so nothing is carried over from another server,
-//! another history or other permissions.
+//! The subscriptions of one view. Each begins with a snapshot, so nothing is carried over from another server, another
+//! history or other permissions.
 
+use std::future::ready;
 use std::net::SocketAddr;
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_backend::views::{MessageError, ViewUpdate};
+use agent_backend::views::{MessageError, ViewRequest, ViewUpdate};
 use agent_rpc::DialError;
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
+use futures_util::stream::{self, BoxStream};
+use futures_util::{FutureExt, StreamExt, TryFutureExt};
 use h2::RecvStream;
 use hyper::HeaderMap;
-use rand::RngExt;
-use rand::rngs::SmallRng;
-use tokio::time::{sleep, timeout};
+use tokio::sync::watch;
+use tokio::time::timeout;
 
 use super::Feed;
 use super::connection::Connection;
-use crate::Row;
-use crate::readers::State;
-use crate::view_reads::streamed;
+use super::machine::{Input, ViewEnd};
+use crate::{Answer, Cached, Row};
 
 const OPEN_VIEWS: &str = "quorate.views.open";
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(10);
-/// The range from which a subscription's lifetime is drawn. After that time it moves to the first server of the
-/// rotation, so that a restarted server gets its share of subscriptions again.
-const LIFETIME_MS: Range<u64> = 600_000..1_200_000;
-/// The pause between two subscriptions. It is random, since all clients of a server lose that server together.
-const PAUSE_MS: Range<u64> = 20..200;
 
 /// Why a subscription has ended.
 #[derive(Debug, thiserror::Error)]
@@ -66,88 +61,89 @@ impl Error {
             _ => Self::Declined(text),
         }
     }
+
+    fn to_end(&self) -> ViewEnd {
+        match self {
+            Self::Denied(_) | Self::RateLimit(_) | Self::Message(_) => ViewEnd::Final,
+            Self::Declined(_) => ViewEnd::Declined,
+            Self::Unavailable(_) => ViewEnd::Outdated,
+            Self::Dial(_) | Self::Http2(_) | Self::Closed | Self::Silent(_) => ViewEnd::Lost,
+        }
+    }
 }
 
-pub(super) struct Subscriber<'a> {
-    feed: &'a Feed,
-    request: Bytes,
-    /// The rows of the last update, to which the next one refers.
-    rows: Arc<[Arc<Row>]>,
+/// A view, from its first subscription until no server takes it.
+pub(super) struct View {
     /// The connection of the last subscription, which is kept open for the next one.
     connection: Option<Arc<Connection>>,
+    pub(super) arrivals: watch::Receiver<()>,
 }
 
-impl<'a> Subscriber<'a> {
-    pub(super) fn new(feed: &'a Feed, request: Bytes) -> Self {
+/// The response to a subscription.
+struct Updates {
+    body: RecvStream,
+    received: BytesMut,
+}
+
+impl View {
+    pub(super) fn new(feed: &Feed) -> Self {
         metrics::gauge!(OPEN_VIEWS).increment(1.0);
-        Self { feed, request, rows: Arc::default(), connection: None }
+        Self { connection: None, arrivals: feed.backend.server_arrivals() }
     }
 
-    /// Subscribes again and again, and returns when no server takes the subscription.
-    pub(super) async fn run(mut self) {
-        let mut rng: SmallRng = rand::make_rng();
-        let mut tried = Vec::new();
-        while let Some(server) = self.feed.backend.view_servers().into_iter().find(|it| !tried.contains(it)) {
-            let lifetime = Duration::from_millis(rng.random_range(LIFETIME_MS));
-            let ended = timeout(lifetime, self.follow(server)).await;
-            let had_snapshot = streamed(&self.feed.states.borrow()).is_some();
-            if had_snapshot {
-                self.feed.publish(State::Moving);
-                self.rows = Arc::default();
-            }
-            if let Ok(Err(error)) = ended {
+    /// Returns the answers of a subscription, and then its end. Each answer must be published before the next is awaited.
+    pub(super) fn subscribe<'a>(&mut self, feed: &'a Feed, server: SocketAddr) -> BoxStream<'a, Input> {
+        let Feed { query, backend, .. } = feed;
+        let connection = backend.admit_call().map(|pool| query.cache.connections.to(server, pool, backend.tasks()));
+        self.connection = connection.as_ref().ok().cloned();
+        let answers = async move {
+            let opening = timeout(SNAPSHOT_TIMEOUT, Updates::open(feed, connection?));
+            let (snapshot, updates) = opening.await.map_err(|_| Error::Silent(SNAPSHOT_TIMEOUT))??;
+            metrics::counter!("quorate.views.snapshots").increment(1);
+            let changes = stream::try_unfold(updates, move |updates| updates.next_answer(feed).map_ok(Some));
+            Ok::<_, Error>(stream::once(ready(Ok(snapshot))).chain(changes))
+        };
+        let to_input = move |answer: Result<Cached<Answer>, Error>| match answer {
+            Ok(answer) => Input::Answer(answer),
+            Err(error) => {
                 tracing::debug!(target: "agent.client", %server, %error, "subscription ended");
-                match error {
-                    Error::Denied(_) | Error::RateLimit(_) | Error::Message(_) => return,
-                    Error::Declined(_) => {}
-                    Error::Unavailable(_) => self.feed.backend.leave_outdated_server(server).await,
-                    _ => self.feed.backend.demote_server(server),
-                }
+                Input::ViewEnded(error.to_end())
             }
-            tried.push(server);
-            if had_snapshot {
-                tried.clear();
-                sleep(Duration::from_millis(rng.random_range(PAUSE_MS))).await;
-            }
-        }
-    }
-
-    async fn follow(&mut self, server: SocketAddr) -> Result<(), Error> {
-        let connection =
-            self.feed.query.cache.connections.to(server, self.feed.backend.admit_call()?, self.feed.backend.tasks());
-        self.connection = Some(Arc::clone(&connection));
-        let mut received = BytesMut::new();
-        let snapshot = async {
-            let mut body = connection.subscribe(self.request.clone()).await?;
-            self.apply_next(&mut body, &mut received).await.map(|()| body)
         };
-        let mut body = timeout(SNAPSHOT_TIMEOUT, snapshot).await.map_err(|_| Error::Silent(SNAPSHOT_TIMEOUT))??;
-        metrics::counter!("quorate.views.snapshots").increment(1);
-        loop {
-            self.apply_next(&mut body, &mut received).await?;
-        }
-    }
-
-    async fn apply_next(&mut self, body: &mut RecvStream, received: &mut BytesMut) -> Result<(), Error> {
-        let update = loop {
-            if let Some(update) = ViewUpdate::take(received)? {
-                break update;
-            }
-            let Some(data) = body.data().await.transpose()? else {
-                return Err(body.trailers().await?.as_ref().map_or(Error::Closed, Error::from_trailers));
-            };
-            body.flow_control().release_capacity(data.len())?;
-            received.extend_from_slice(&data);
-        };
-        let key = self.feed.query.cache.row_key;
-        let reply = update.apply(&self.rows, |instance| Row::new(key, &agent_codec::encode(&instance)))?;
-        self.rows = self.feed.publish_streamed(reply);
-        Ok(())
+        answers.boxed().try_flatten_stream().map(to_input).boxed()
     }
 }
 
-impl Drop for Subscriber<'_> {
+impl Drop for View {
     fn drop(&mut self) {
         metrics::gauge!(OPEN_VIEWS).decrement(1.0);
+    }
+}
+
+impl Updates {
+    /// Subscribes, and returns the snapshot.
+    async fn open(feed: &Feed, connection: Arc<Connection>) -> Result<(Cached<Answer>, Self), Error> {
+        let query = feed.source.health_query().ok_or(Error::Closed)?;
+        let datacenter = feed.backend.datacenter().to_owned();
+        let request = ViewRequest { query, token: feed.token.to_string(), datacenter }.to_frame();
+        Self { body: connection.subscribe(request).await?, received: BytesMut::new() }.next_answer(feed).await
+    }
+
+    /// Applies the next update to the rows that the feed has last published from this subscription.
+    async fn next_answer(mut self, feed: &Feed) -> Result<(Cached<Answer>, Self), Error> {
+        let update = loop {
+            if let Some(update) = ViewUpdate::take(&mut self.received)? {
+                break update;
+            }
+            let Some(data) = self.body.data().await.transpose()? else {
+                return Err(self.body.trailers().await?.as_ref().map_or(Error::Closed, Error::from_trailers));
+            };
+            self.body.flow_control().release_capacity(data.len())?;
+            self.received.extend_from_slice(&data);
+        };
+        let key = feed.query.cache.row_key;
+        let before = feed.states.borrow().streamed().map(|it| Arc::clone(&it.answer.rows)).unwrap_or_default();
+        let reply = update.apply(&before, |instance| Row::new(key, &agent_codec::encode(&instance)))?;
+        Ok((Cached { reply: reply.map(|rows| Answer::new(key, rows, true)), age: None, is_streamed: true }, self))
     }
 }
