@@ -24,16 +24,10 @@ use tokio_util::io::StreamReader;
 use super::connection::{Client, Listener, SHUTDOWN_TIMEOUT};
 use super::http2_stream::Stream;
 use super::http2_target::PathEscaper;
+use super::http2_windows::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES, STREAMS_MAX, Windows};
 use super::service::Service;
 use super::shared_stream::SharedStream;
 
-/// Requests in progress on one connection, as in Go's server. Clients open another connection for more.
-const STREAMS_MAX: usize = 250;
-/// Bytes of a request's body that a client may send before the handler reads them.
-const STREAM_WINDOW_BYTES: u32 = 256 << 10;
-/// The same for all requests of a connection, so that a few unread bodies do not hold up the others. h2 also allows half
-/// of this for the overhead of small frames, and ends the connection beyond: that is a whole window of frames of 30 bytes.
-const CONNECTION_WINDOW_BYTES: u32 = 16 * STREAM_WINDOW_BYTES;
 /// The size limit of a request's head on a connection that is refused.
 const REFUSED_HEAD_BYTES_MAX: usize = 16 << 10;
 /// A connection ends if its client leaves a ping unanswered for this long.
@@ -54,16 +48,17 @@ pub(super) async fn serve(
     let Some(Ok(mut connection)) = client.stop.run_until_cancelled(handshake).await else { return };
     let pings = connection.ping_pong();
     let writes = Arc::new(Semaphore::new(STREAMS_MAX));
+    let windows = Windows::default();
     let start = |stream: Stream| {
         let request = stream.serve(Arc::clone(&listener.service), client.origin(), Arc::clone(&writes));
         tasks.spawn("http/2 request", request);
     };
     let ended = tokio::select! {
-        ended = accept_all(&mut connection, &start) => ended,
+        ended = accept_all(&mut connection, &windows, &start) => ended,
         () = client_gone(pings, &heard_at, limits.http.idle_timeout) => return,
         () = client.stop.cancelled() => {
             connection.graceful_shutdown();
-            timeout(SHUTDOWN_TIMEOUT, accept_all(&mut connection, &start)).await.unwrap_or(Ok(()))
+            timeout(SHUTDOWN_TIMEOUT, accept_all(&mut connection, &windows, &start)).await.unwrap_or(Ok(()))
         }
     };
     if let Err(error) = ended {
@@ -74,10 +69,11 @@ pub(super) async fn serve(
 /// Drives a connection until it ends.
 async fn accept_all<T: AsyncRead + AsyncWrite + Unpin>(
     connection: &mut Connection<T>,
+    windows: &Windows,
     start: impl Fn(Stream),
 ) -> Result<(), h2::Error> {
     while let Some(accepted) = connection.accept().await {
-        start(Stream::new(accepted?));
+        start(Stream::new(accepted?, |length| windows.admit(length, connection)));
     }
     Ok(())
 }
@@ -104,7 +100,7 @@ pub(super) async fn refuse(stream: TlsStream<SharedStream>, text: &'static str, 
         match timeout(pause_max, connection.accept()).await {
             Ok(Some(Ok(accepted))) => {
                 let response = (StatusCode::TOO_MANY_REQUESTS, Body::from(text)).into_response();
-                tasks.spawn("http/2 refusal", Stream::new(accepted).refuse(response, pause_max).boxed());
+                tasks.spawn("http/2 refusal", Stream::new(accepted, |_| None).refuse(response, pause_max).boxed());
                 connection.graceful_shutdown();
             }
             Err(_) if connection.has_streams() => {}
@@ -125,7 +121,15 @@ fn settings(head_bytes_max: usize, preface_timeout: Duration) -> Settings {
 
 #[cfg(test)]
 mod tests {
+    use std::cell::{Cell, RefCell};
+    use std::future::poll_fn;
+
+    use bytes::Bytes;
+    use h2::client::{ResponseFuture, SendRequest};
+    use proptest::prelude::*;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::time::sleep;
+    use tokio_util::io::InspectReader;
 
     use super::*;
 
@@ -157,7 +161,7 @@ mod tests {
             move |stream: Stream| requests.spawn("request", stream.refuse(().into_response(), Duration::ZERO));
         let handshake = Connection::handshake(server, settings(REFUSED_HEAD_BYTES_MAX, Duration::from_secs(60)));
         tasks.spawn("connection", async move {
-            let _ = accept_all(&mut handshake.await.expect("a connection"), respond).await;
+            let _ = accept_all(&mut handshake.await.expect("a connection"), &Windows::default(), respond).await;
         });
         loop {
             let length_and_kind = client.read_u32().await.expect("a frame");
@@ -184,6 +188,77 @@ mod tests {
         check_connection_outlasts([request(1, true), pieces].concat()).await;
     }
 
+    const BODY_BYTES_MAX: usize = 512 << 10;
+
+    /// Begins a request with a body of `bytes`, which h2 sends as the windows permit.
+    fn upload(
+        requests: &mut SendRequest<Bytes>,
+        bytes: usize,
+        has_length: bool,
+    ) -> (ResponseFuture, h2::SendStream<Bytes>) {
+        static ZEROS: [u8; BODY_BYTES_MAX] = [0; BODY_BYTES_MAX];
+        let request = axum::http::Request::put("https://x/");
+        let request = if has_length { request.header("content-length", bytes) } else { request };
+        let (response, mut body) = requests.send_request(request.body(()).expect("a request"), false).expect("sent");
+        body.send_data(Bytes::from_static(&ZEROS[..bytes]), false).expect("queued");
+        (response, body)
+    }
+
+    /// Leaves the `waiting` bodies unread, and checks that one more arrives whole. Returns the bytes of the connection.
+    async fn check_body_passes(waiting: &[(usize, bool)], settling_time: Duration) -> usize {
+        let (client, server) = tokio::io::duplex(1 << 20);
+        let received_bytes = Cell::new(0);
+        let server = InspectReader::new(server, |bytes| received_bytes.update(|sum| sum + bytes.len()));
+        let (mut requests, client) = h2::client::handshake(client).await.expect("a connection");
+        let handshake = Connection::handshake(server, settings(REFUSED_HEAD_BYTES_MAX, Duration::from_secs(60)));
+        let mut server = handshake.await.expect("a connection");
+        let tasks = Tasks::new();
+        let unread = RefCell::new(Vec::new());
+        let start = |stream: Stream| {
+            if unread.borrow().len() < waiting.len() {
+                unread.borrow_mut().push(stream);
+            } else {
+                tasks.spawn("request", stream.refuse(().into_response(), Duration::from_secs(5)));
+            }
+        };
+        let send = async {
+            if !settling_time.is_zero() {
+                sleep(settling_time).await;
+            }
+            let begin = |(bytes, has_length): &(usize, bool)| upload(&mut requests, *bytes, *has_length);
+            let _waiting: Vec<_> = waiting.iter().map(begin).collect();
+            sleep(Duration::from_secs(1)).await;
+            let (_response, mut body) = upload(&mut requests, BODY_BYTES_MAX, false);
+            // There is room for a further byte only when all before it have been sent.
+            body.reserve_capacity(1);
+            while body.capacity() == 0 {
+                poll_fn(|cx| body.poll_capacity(cx)).await.expect("an open stream").expect("capacity");
+            }
+        };
+        let windows = Windows::default();
+        tokio::select! {
+            sent = timeout(Duration::from_secs(3), send) => sent.expect("the body passes"),
+            _ = client => panic!("the client has ended"),
+            _ = accept_all(&mut server, &windows, start) => panic!("the server has ended"),
+        }
+        received_bytes.get()
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(24))]
+
+        #[test]
+        fn unread_bodies_take_limited_memory_and_block_no_other_of_their_connection(
+            waiting in prop_oneof![0..40_usize, Just(STREAMS_MAX - 1)]
+                .prop_flat_map(|count| prop::collection::vec((1..=BODY_BYTES_MAX, any::<bool>()), count)),
+            settling_s in 0..2_u64,
+        ) {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
+            let bytes = runtime.expect("a runtime").block_on(check_body_passes(&waiting, Duration::from_secs(settling_s)));
+            prop_assert!((BODY_BYTES_MAX..21 << 20).contains(&bytes), "{bytes}");
+        }
+    }
+
     #[tokio::test(start_paused = true)]
     async fn a_client_is_gone_when_it_has_been_silent_and_answers_no_ping() {
         const IDLE_TIME: Duration = Duration::from_secs(60);
@@ -193,7 +268,8 @@ mod tests {
             Connection::handshake(server, settings(REFUSED_HEAD_BYTES_MAX, IDLE_TIME)).await.expect("a connection");
         let heard_at = Mutex::new(Instant::now());
         let mut gone = client_gone(server.ping_pong(), &heard_at, IDLE_TIME).boxed();
-        let mut serving = accept_all(&mut server, drop).boxed();
+        let windows = Windows::default();
+        let mut serving = accept_all(&mut server, &windows, drop).boxed();
         let answering = async {
             let _ = timeout(IDLE_TIME / 2, &mut client).await;
             *heard_at.lock() = Instant::now();

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use agent_runtime::http2::Accepted;
 use agent_runtime::presence;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::http::header::{CONTENT_LENGTH, DATE, EXPECT, HOST, HeaderValue};
@@ -17,7 +18,7 @@ use h2::{Reason, RecvStream, SendStream};
 use http_body_util::BodyExt;
 use hyper::body::{Frame, SizeHint};
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::encoded_response::write_date;
 use super::linger;
@@ -37,7 +38,11 @@ pub(super) struct Stream {
 }
 
 impl Stream {
-    pub(super) fn new((request, reply): (Request<RecvStream>, SendResponse<Bytes>)) -> Self {
+    /// `admit` makes room in the connection's window for a body of this length, if that is known.
+    pub(super) fn new(
+        (request, reply): Accepted,
+        admit: impl FnOnce(Option<u64>) -> Option<OwnedSemaphorePermit>,
+    ) -> Self {
         let reply = Arc::new(Mutex::new(reply));
         let (mut head, data) = request.into_parts();
         // The handlers look for `:authority` in `Host`.
@@ -46,7 +51,9 @@ impl Stream {
         }
         let remaining_bytes = head.headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse().ok());
         let awaits_continue = head.headers.contains_key(EXPECT).then(|| Arc::clone(&reply));
-        Self { request: Request::from_parts(head, IncomingBody { data, remaining_bytes, awaits_continue }), reply }
+        let window = if data.is_end_stream() { None } else { admit(remaining_bytes) };
+        let body = IncomingBody { data, remaining_bytes, awaits_continue, _window: window };
+        Self { request: Request::from_parts(head, body), reply }
     }
 
     /// Answers the request. A write that has gone to a server runs on if the client cancels it: `writes` limits those.
@@ -139,6 +146,7 @@ struct IncomingBody {
     /// By `Content-Length`, which h2 enforces.
     remaining_bytes: Option<u64>,
     awaits_continue: Option<Reply>,
+    _window: Option<OwnedSemaphorePermit>,
 }
 
 impl HttpBody for IncomingBody {

@@ -11,6 +11,7 @@ pub(crate) mod host_header;
 mod http2;
 mod http2_stream;
 mod http2_target;
+mod http2_windows;
 pub(crate) mod https;
 mod linger;
 mod request_body;

@@ -8,6 +8,7 @@ mod tests;
 mod write_stall;
 
 use std::future::poll_fn;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -55,6 +56,8 @@ pub struct Connection<T> {
     stall: WriteStall,
     /// Requests that may be cancelled before they are accepted, or arrive while nothing can be written.
     backlog_max: usize,
+    /// The windows of each stream and of the connection, until h2 has taken them.
+    next_windows: Option<(u32, u32)>,
 }
 
 impl<T: AsyncRead + AsyncWrite + Unpin> Connection<T> {
@@ -74,7 +77,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Connection<T> {
             .max_concurrent_reset_streams(HTTP2_RESETS.max())
             .handshake(stall.watch(io));
         let inner = timeout(settings.preface_timeout, handshake).await.map_err(|_| HandshakeError::Timeout)?;
-        Ok(Self { inner: inner.map_err(HandshakeError::Failed)?, stall, backlog_max })
+        Ok(Self { inner: inner.map_err(HandshakeError::Failed)?, stall, backlog_max, next_windows: None })
     }
 
     /// Drives the connection until the next request. After `None` or an error, the caller must drop the connection.
@@ -93,13 +96,30 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Connection<T> {
 
     async fn next_request(&mut self) -> Option<Result<Accepted, h2::Error>> {
         loop {
-            if let Ok(accepted) = timeout(STALL_TIMEOUT, self.inner.accept()).await {
+            if let Ok(accepted) = timeout(STALL_TIMEOUT, poll_fn(|cx| self.poll_accept(cx))).await {
                 return accepted;
             }
             if self.stall.duration() >= STALL_TIMEOUT && !self.has_streams() {
                 return None;
             }
         }
+    }
+
+    fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Accepted, h2::Error>>> {
+        let accepted = self.inner.poll_accept(cx);
+        let Some((stream_bytes, connection_bytes)) = self.next_windows else { return accepted };
+        // h2 refuses new settings until the client has acknowledged the previous ones.
+        if self.inner.set_initial_window_size(stream_bytes).is_ok() {
+            self.inner.set_target_window_size(connection_bytes);
+            self.next_windows = None;
+            cx.waker().wake_by_ref();
+        }
+        accepted
+    }
+
+    /// Replaces the windows of the [`Settings`], also for the requests in progress.
+    pub fn resize_windows(&mut self, stream_bytes: u32, connection_bytes: u32) {
+        self.next_windows = Some((stream_bytes, connection_bytes));
     }
 
     pub fn has_streams(&self) -> bool {
