@@ -71,7 +71,11 @@ macro_rules! limits {
 }
 
 limits! {
-    REQUEST_BODIES = "request-bodies", Mebibytes(64), "request bodies over 16 KiB", "wait their turn";
+    // Holds the largest values of all connections of one address, or of all streams of one connection.
+    REQUEST_BODIES = "request-bodies", Mebibytes(128), "request bodies as far as they have arrived",
+        "wait their turn, and get 429 if they stall in it";
+    QUICK_BODIES = "quick-bodies", Mebibytes(32), "turns for the rest of quick request bodies", "wait their turn";
+    SLOW_BODIES = "slow-bodies", Mebibytes(32), "turns for the rest of slow request bodies", "wait their turn";
     DECODED_BODIES = "decoded-bodies", Mebibytes(128), "large JSON bodies in decoded form", "wait their turn";
     LARGE_READS = "large-reads", CoresWithout(0), "reads of over 512 KiB at a time", "wait their turn";
     RENDERINGS = "renderings", CoresWithout(1), "renderings of catalog lists at a time", "wait their turn";
@@ -147,9 +151,9 @@ mod tests {
     #[test]
     fn a_limit_that_is_reached_sets_a_condition_with_its_name() {
         Scope::enter_new();
-        REQUEST_BODIES.reached();
+        DECODED_BODIES.reached();
         let found: Vec<_> = conditions::current().into_iter().map(|it| (it.kind, it.subject, it.evidence)).collect();
-        let evidence = "64 MiB of request bodies over 16 KiB; further ones wait their turn";
-        assert_eq!(found, [(Kind::Limit, "request-bodies".to_owned(), evidence.to_owned())]);
+        let evidence = "128 MiB of large JSON bodies in decoded form; further ones wait their turn";
+        assert_eq!(found, [(Kind::Limit, "decoded-bodies".to_owned(), evidence.to_owned())]);
     }
 }

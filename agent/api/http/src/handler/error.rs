@@ -77,6 +77,8 @@ pub(crate) enum Error {
     ReceiveBody(String),
     #[error("too many large requests and responses are in progress, try again later")]
     NoMemory,
+    #[error("the request body has stalled while the memory for uploads is full, send it again without pauses")]
+    BodyStalled,
     /// The directory, and the reason why the snapshot was not written there.
     #[error("write the snapshot to a temporary file in {0}: {1}")]
     TemporaryFile(String, std::io::Error),
@@ -278,7 +280,9 @@ impl Error {
             | Self::CasUnsupported(_) => StatusCode::NOT_IMPLEMENTED,
             Self::Sidecar { .. } => StatusCode::BAD_REQUEST,
             Self::ShuttingDown | Self::Registration(RegistrationError::ShuttingDown) => StatusCode::SERVICE_UNAVAILABLE,
-            Self::NoMemory | Self::Registration(RegistrationError::QueueFull) => StatusCode::TOO_MANY_REQUESTS,
+            Self::NoMemory | Self::BodyStalled | Self::Registration(RegistrationError::QueueFull) => {
+                StatusCode::TOO_MANY_REQUESTS
+            }
             Self::InvalidNumber(_)
             | Self::MissingId(_)
             | Self::Registration(_)
@@ -300,6 +304,12 @@ impl Error {
             | Self::TemporaryFile(..)
             | Self::Restore(_) => StatusCode::INTERNAL_SERVER_ERROR,
         }
+    }
+
+    /// Counts a request that has waited for memory in vain.
+    pub(crate) fn no_memory(_: agent_runtime::turns::Stalled) -> Self {
+        metrics::counter!("quorate.http.refused_no_memory").increment(1);
+        Self::NoMemory
     }
 
     /// Whether the token is unknown, or may not do this.

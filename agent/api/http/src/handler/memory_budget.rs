@@ -5,16 +5,19 @@
 
 use std::sync::Arc;
 
-use agent_runtime::limits::{DECODED_BODIES, REQUEST_BODIES};
+use agent_runtime::limits::DECODED_BODIES;
 use agent_runtime::turns::{Turn, Turns};
 use tokio::sync::Semaphore;
 
+use super::body_budget::BodyBudget;
 use super::error::Error;
 
 /// The estimated bytes of memory that decoding a JSON body takes for each of its bytes (`BYTE_COST`) and for each of
 /// its values (`VALUE_COST`), over all stages from the parser to the command.
 const BYTE_COST: usize = 8;
 const VALUE_COST: usize = 256;
+/// Decoded bodies up to this size are not counted.
+const SMALL_DECODED_BYTES: usize = 256 << 10;
 /// The budget for responses with keys that are rendered as a whole.
 const RESPONSES_BYTES_MAX: usize = 32 << 20;
 /// Responses up to this size are not counted.
@@ -24,24 +27,16 @@ const SMALL_RESPONSE_BYTES: usize = 256 << 10;
 pub(crate) type Reservation = Option<Turn>;
 
 pub struct MemoryBudget {
-    /// The budget for request bodies, from their first bytes to the end of their handlers.
-    pub(crate) receiving: Stage,
-    /// The budget for the decoded forms of request bodies.
-    pub(crate) decoding: Stage,
+    pub(super) receiving: BodyBudget,
+    decoding: Turns,
     sending: Arc<Semaphore>,
-}
-
-pub(crate) struct Stage {
-    bytes: Turns,
-    /// Amounts up to this are not counted.
-    pub(crate) small_bytes: usize,
 }
 
 impl Default for MemoryBudget {
     fn default() -> Self {
         Self {
-            receiving: Stage { bytes: Turns::new(&REQUEST_BODIES), small_bytes: 16 << 10 },
-            decoding: Stage { bytes: Turns::new(&DECODED_BODIES), small_bytes: 256 << 10 },
+            receiving: BodyBudget::default(),
+            decoding: Turns::new(&DECODED_BODIES),
             sending: Arc::new(Semaphore::new(RESPONSES_BYTES_MAX)),
         }
     }
@@ -55,24 +50,20 @@ impl MemoryBudget {
         }
         Arc::clone(&self.sending).try_acquire_many_owned(u32::try_from(bytes).ok()?).ok().map(Some)
     }
-}
 
-impl Stage {
-    /// Waits for memory and reserves it.
-    pub(crate) async fn reserve(&self, bytes: usize) -> Result<Reservation, Error> {
-        if bytes <= self.small_bytes {
+    /// Waits for the memory of a JSON body's decoded form, and reserves it.
+    pub(crate) async fn reserve_decoded(&self, body: &[u8]) -> Result<Reservation, Error> {
+        let bytes = decoded_bytes(body);
+        if bytes <= SMALL_DECODED_BYTES {
             return Ok(None);
         }
-        self.bytes.take(bytes).await.map(Some).map_err(|_| {
-            metrics::counter!("quorate.http.refused_no_memory").increment(1);
-            Error::NoMemory
-        })
+        self.decoding.take(bytes).await.map(Some).map_err(Error::no_memory)
     }
 }
 
 /// Estimates the memory that a JSON body takes once it is decoded. Values are counted by their punctuation, so
 /// punctuation within strings raises the estimate too.
-pub(crate) fn decoded_bytes(body: &[u8]) -> usize {
+fn decoded_bytes(body: &[u8]) -> usize {
     let values = body.iter().filter(|byte| matches!(byte, b',' | b':' | b'[' | b'{')).count();
     body.len() * BYTE_COST + values * VALUE_COST
 }
@@ -82,12 +73,13 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn large_requests_take_turns_and_small_ones_never_wait() {
-        let stage = MemoryBudget::default().receiving;
-        let first = stage.reserve(1 << 30).await.expect("the whole budget");
-        assert!(matches!(stage.reserve(1 << 10).await, Ok(None)));
-        assert!(matches!(stage.reserve(1 << 20).await, Err(Error::NoMemory)));
-        let (third, ()) = tokio::join!(stage.reserve(1 << 20), async { drop(first) });
+    async fn large_json_bodies_take_turns_and_small_ones_never_wait() {
+        let budget = MemoryBudget::default();
+        let large = vec![b','; 1 << 20];
+        let first = budget.reserve_decoded(&large).await.expect("the whole budget");
+        assert!(matches!(budget.reserve_decoded(b"{}").await, Ok(None)));
+        assert!(matches!(budget.reserve_decoded(&large).await, Err(Error::NoMemory)));
+        let (third, ()) = tokio::join!(budget.reserve_decoded(&large), async { drop(first) });
         assert!(matches!(third, Ok(Some(_))));
     }
 

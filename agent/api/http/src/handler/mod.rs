@@ -1,6 +1,7 @@
 //! The types that all handlers work with: the request and its permissions, responses and errors.
 
 pub(crate) mod access;
+mod body_budget;
 mod check_and_set;
 pub mod context;
 pub(crate) mod error;

@@ -15,13 +15,14 @@ use http_body_util::{BodyExt, LengthLimitError, Limited};
 use parking_lot::Mutex;
 use shared_go::strconv::parse_uint;
 use shared_go::unmarshal::{self, Fields, Struct};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
+use super::body_budget::Claim;
 use super::context::Context;
 use super::error::{Error, ErrorResponse};
 use super::layout::Layout;
-use super::memory_budget::{self, Reservation, Stage};
 use super::params::Params;
 
 /// Time limit for receiving a body without any progress.
@@ -43,8 +44,8 @@ pub(crate) struct ApiRequest {
     pub(crate) headers: HeaderMap,
     /// The body is in a mutex because it is not `Sync`, and handlers hold references to the request across `.await`.
     pub(crate) body: Mutex<Body>,
-    /// The memory reserved for the request body, and the memory reserved for its decoded form.
-    pub(crate) reserved: [Reservation; 2],
+    /// The memory of the request's body and of its decoded form. Empty for small bodies.
+    pub(crate) reserved: Vec<OwnedSemaphorePermit>,
     /// The other end of the connection, which may be a proxy: see [`Self::client_address`].
     pub(crate) peer: IpAddr,
     /// Cancelled at shutdown, or when the client is gone: blocking queries and streams end.
@@ -310,9 +311,9 @@ impl ApiRequest {
             return Err(Error::ValueTooLarge { length, limit });
         }
         let expected = length.and_then(|length| usize::try_from(length).ok()).unwrap_or(limit);
-        let (body, reserved) =
-            receive(body, limit, expected, &self.context.memory.receiving, self.context.requests.read_timeout).await?;
-        self.reserved[0] = reserved;
+        let mut claim = self.context.memory.receiving.claim(expected);
+        let body = receive(body, limit, &mut claim, self.context.requests.read_timeout).await?;
+        self.reserved.extend(claim.finish());
         Ok(body)
     }
 
@@ -332,20 +333,14 @@ impl ApiRequest {
             Error::ValueTooLarge { .. } | Error::BodyTooLarge(_) => Error::DefinitionTooLarge(limit),
             other => other,
         })?;
-        self.reserved[1] = self.context.memory.decoding.reserve(memory_budget::decoded_bytes(&body)).await?;
+        let memory = self.context.memory.reserve_decoded(&body).await?;
+        self.reserved.extend(memory);
         Ok(body)
     }
 }
 
-/// Receives a request body of at most `limit` bytes. Once the body turns out to be large, reserves `expected` bytes of
-/// the memory budget for it.
-async fn receive(
-    body: Body,
-    limit: usize,
-    expected: usize,
-    memory: &Stage,
-    within: Duration,
-) -> Result<(Bytes, Reservation), Error> {
+/// Receives a request body of at most `limit` bytes.
+async fn receive(body: Body, limit: usize, claim: &mut Claim<'_>, within: Duration) -> Result<Bytes, Error> {
     let timed_out = |_| Error::ReceiveBody("timed out".to_owned());
     let mut body = Limited::new(body, limit);
     let complete = async {
@@ -353,8 +348,13 @@ async fn receive(
         // since each frame may keep a larger buffer alive.
         let mut first = Bytes::new();
         let mut all = Vec::new();
-        let mut reserved = None;
-        while let Some(frame) = timeout(BODY_IDLE_TIMEOUT, body.frame()).await.map_err(timed_out)? {
+        loop {
+            let frame = tokio::select! {
+                biased;
+                frame = timeout(BODY_IDLE_TIMEOUT, body.frame()) => frame.map_err(timed_out)?,
+                error = claim.refusal() => return Err(error),
+            };
+            let Some(frame) = frame else { break };
             let frame = frame.map_err(|error| {
                 if error.is::<LengthLimitError>() {
                     Error::BodyTooLarge(limit)
@@ -363,9 +363,7 @@ async fn receive(
                 }
             })?;
             let part = frame.into_data().unwrap_or_default();
-            if reserved.is_none() && first.len() + all.len() + part.len() > memory.small_bytes {
-                reserved = memory.reserve(expected).await?;
-            }
+            claim.add(part.len()).await?;
             if first.is_empty() && all.is_empty() {
                 first = part;
             } else {
@@ -373,7 +371,7 @@ async fn receive(
                 all.extend_from_slice(&part);
             }
         }
-        Ok((if all.is_empty() { first } else { all.into() }, reserved))
+        Ok(if all.is_empty() { first } else { all.into() })
     };
     timeout(within, complete).await.map_err(timed_out)?
 }
@@ -383,19 +381,20 @@ mod tests {
     use futures_util::StreamExt;
 
     use super::*;
+    use crate::handler::body_budget::BodyBudget;
 
     #[tokio::test(start_paused = true)]
     async fn slow_body_is_received_and_stalled_body_times_out() {
-        let memory = memory_budget::MemoryBudget::default();
-        let body = |pause: u64, count: usize| {
+        let memory = BodyBudget::default();
+        let body = async |pause: u64, count: usize| {
             let parts = futures_util::stream::iter(0..count).then(move |_| async move {
                 tokio::time::sleep(Duration::from_secs(pause)).await;
                 Ok::<_, std::convert::Infallible>("ab")
             });
-            receive(Body::from_stream(parts), 8, 8, &memory.receiving, Duration::from_secs(600))
+            receive(Body::from_stream(parts), 8, &mut memory.claim(8), Duration::from_secs(600)).await
         };
-        assert_eq!(body(20, 4).await.expect("a body").0, "abababab");
-        assert_eq!(body(0, 0).await.expect("a body").0, "");
+        assert_eq!(body(20, 4).await.expect("a body"), "abababab");
+        assert_eq!(body(0, 0).await.expect("a body"), "");
         assert!(matches!(body(20, 5).await, Err(Error::BodyTooLarge(8))));
         assert!(matches!(body(31, 1).await, Err(Error::ReceiveBody(_))));
     }

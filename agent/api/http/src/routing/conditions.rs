@@ -63,6 +63,8 @@ fn is_harmless(request: &RequestLog<'_>, error: &Error) -> bool {
         Error::UnknownTtlCheck { id } => id.starts_with("_nomad-check-"),
         // The caller has hung up.
         Error::ReceiveBody(_) => true,
+        // The condition `limit` reports this.
+        Error::BodyStalled => true,
         // A GET with status 404 or 401 is normal: programs use such reads to find out whether an object exists, and
         // whether ACLs are enabled.
         _ => {

@@ -96,7 +96,7 @@ pub(super) async fn serve_endpoint(
         params,
         headers: parts.headers,
         body: Mutex::new(body),
-        reserved: Default::default(),
+        reserved: Vec::new(),
         peer: peer.ip(),
         stop,
         shared_watch,
