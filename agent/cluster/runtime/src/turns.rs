@@ -23,7 +23,7 @@ pub struct Turns {
     limit: &'static Limit,
     total: usize,
     free: Arc<Semaphore>,
-    /// When work that had to wait has last got its turn.
+    /// When work that had to wait has last got its turn, or work with a turn has reported progress.
     moved_at: Mutex<Option<Instant>>,
 }
 
@@ -46,6 +46,11 @@ impl Turns {
         }
     }
 
+    /// Lets the queue wait on, since work that has a turn is advancing.
+    pub fn note_progress(&self) {
+        *self.moved_at.lock() = Some(Instant::now());
+    }
+
     fn wait(&self, amount: u32) -> BoxFuture<'_, Result<Turn, Stalled>> {
         async move {
             let mut counted_from = Instant::now();
@@ -60,7 +65,7 @@ impl Turns {
                 }
                 acquired = timeout_at(deadline, &mut acquire).await;
             }
-            *self.moved_at.lock() = Some(Instant::now());
+            self.note_progress();
             acquired.ok().and_then(Result::ok).ok_or(Stalled)
         }
         .boxed()

@@ -77,7 +77,7 @@ pub(crate) enum Error {
     ReceiveBody(String),
     #[error("too many large requests and responses are in progress, try again later")]
     NoMemory,
-    #[error("the request body has stalled while the memory for uploads is full, send it again without pauses")]
+    #[error("the request body arrives too slowly while the memory for uploads is full, try again later")]
     BodyStalled,
     /// The directory, and the reason why the snapshot was not written there.
     #[error("write the snapshot to a temporary file in {0}: {1}")]

@@ -52,7 +52,7 @@ impl Stream {
         let remaining_bytes = head.headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse().ok());
         let awaits_continue = head.headers.contains_key(EXPECT).then(|| Arc::clone(&reply));
         let window = if data.is_end_stream() { None } else { admit(remaining_bytes) };
-        let body = IncomingBody { data, remaining_bytes, awaits_continue, _window: window };
+        let body = IncomingBody { data, remaining_bytes, awaits_continue, window };
         Self { request: Request::from_parts(head, body), reply }
     }
 
@@ -146,7 +146,8 @@ struct IncomingBody {
     /// By `Content-Length`, which h2 enforces.
     remaining_bytes: Option<u64>,
     awaits_continue: Option<Reply>,
-    _window: Option<OwnedSemaphorePermit>,
+    /// The body's share of the connection's window, until its end.
+    window: Option<OwnedSemaphorePermit>,
 }
 
 impl HttpBody for IncomingBody {
@@ -161,7 +162,10 @@ impl HttpBody for IncomingBody {
             *interim.status_mut() = StatusCode::CONTINUE;
             reply.lock().send_informational(interim)?;
         }
-        let Some(data) = ready!(data).transpose()? else { return Poll::Ready(None) };
+        let Some(data) = ready!(data).transpose()? else {
+            self.window = None;
+            return Poll::Ready(None);
+        };
         // The call fails only for more bytes than have been received.
         let _ = self.data.flow_control().release_capacity(data.len());
         self.remaining_bytes = self.remaining_bytes.map(|bytes| bytes.saturating_sub(data.len() as u64));

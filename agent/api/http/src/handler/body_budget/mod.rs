@@ -20,11 +20,11 @@ use tokio::time::{Instant, sleep_until};
 use super::error::Error;
 
 /// The start of each body is not counted: the limits of connections and of their streams bound it.
-const FREE_BYTES: usize = 64 << 10;
+const FREE_BYTES: usize = 32 << 10;
 /// A body that lasts longer is slow. A turn is reviewed at the same interval.
 const QUICK_TIME_MAX: Duration = Duration::from_secs(1);
-/// The progress between two reviews with which a body keeps a quick turn that it cannot give back.
-const PROGRESS_BYTES_MIN: usize = 16 << 10;
+/// A body keeps a quick turn that it cannot give back only at a pace that uses the turn up within this many reviews.
+const QUICK_REVIEWS_MAX: usize = 10;
 
 pub(crate) struct BodyBudget {
     arrived: Arc<Semaphore>,
@@ -107,9 +107,13 @@ impl Claim<'_> {
         if self.try_count(if lease.is_quick { 0 } else { self.budget.spare_bytes }) {
             return Ok(());
         }
-        if lease.is_quick && self.received_bytes - lease.reviewed_bytes < PROGRESS_BYTES_MIN {
+        let progress_bytes = self.received_bytes - lease.reviewed_bytes;
+        if lease.is_quick && progress_bytes * QUICK_REVIEWS_MAX < lease.turn.num_permits() {
             REQUEST_BODIES.reached();
             return Err(Error::BodyStalled);
+        }
+        if !lease.is_quick && progress_bytes > 0 {
+            self.budget.slow.note_progress();
         }
         let review_at = Instant::now() + QUICK_TIME_MAX;
         self.lease = Some(Lease { review_at, reviewed_bytes: self.received_bytes, ..lease });

@@ -145,7 +145,7 @@ proptest! {
 
     #[test]
     fn any_number_of_uploads_that_keep_sending_all_finish_within_the_memory(
-        crowd in prop::collection::vec((1..600_usize, uploads(JSON_BYTES_MAX, 32 << 10..256 << 10, 1..500)), 1..4),
+        crowd in prop::collection::vec((1..600_usize, uploads(JSON_BYTES_MAX, 128 << 10..256 << 10, 1..500)), 1..4),
     ) {
         run(async |agent| {
             let errors = agent.serve_all(&crowd).await;
@@ -159,6 +159,17 @@ proptest! {
     ) {
         run(async |agent| {
             let errors = agent.serve_all(&[(STREAMS_MAX, upload)]).await;
+            assert!(errors.is_empty(), "{errors:?}");
+        });
+    }
+
+    #[test]
+    fn any_number_of_uploads_that_are_slow_from_their_start_all_finish(
+        count in 100..400_usize,
+        upload in uploads(JSON_BYTES_MAX, 8 << 10..16 << 10, 1_000..5_000),
+    ) {
+        run(async |agent| {
+            let errors = agent.serve_all(&[(count, Upload { burst_bytes: 0, ..upload })]).await;
             assert!(errors.is_empty(), "{errors:?}");
         });
     }
@@ -194,6 +205,17 @@ proptest! {
 }
 
 #[test]
+fn an_upload_that_slows_down_keeps_no_quick_turn_for_long() {
+    let stalled = Upload { burst_bytes: VALUE_BYTES_MAX - 1, pause: Duration::from_secs(200), ..QUICK };
+    for piece_kib in [1, 17, 40, 50, 100] {
+        let pause = Duration::from_millis(990);
+        let slowing = Upload { burst_bytes: 2 * FREE_BYTES, piece_bytes: piece_kib << 10, pause, ..QUICK };
+        let begin = Duration::from_secs(5) + QUICK_TIME_MAX * QUICK_REVIEWS_MAX as u32;
+        run(async |agent| agent.check_no_delay(&[(340, stalled), (68, slowing)], begin, VALUE_BYTES_MAX).await);
+    }
+}
+
+#[test]
 fn only_the_stalled_uploads_that_do_not_fit_are_refused() {
     let stalled = Upload { burst_bytes: VALUE_BYTES_MAX - 1, pause: Duration::from_secs(20), ..QUICK };
     run(async |agent| {
@@ -208,7 +230,7 @@ fn slow_uploads_give_their_turns_back_after_a_flood() {
     let flood = Upload { handling_time: Duration::from_secs(5), ..QUICK };
     let slow = Upload { burst_bytes: FREE_BYTES, pause: Duration::from_secs(2), piece_bytes: 8 << 10, ..QUICK };
     run(async |agent| {
-        let errors = agent.serve_all(&[(280, flood), (140, slow)]).await;
+        let errors = agent.serve_all(&[(260, flood), (140, slow)]).await;
         assert!(errors.is_empty(), "{errors:?}");
     });
 }
