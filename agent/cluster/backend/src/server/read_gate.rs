@@ -55,7 +55,7 @@ impl LocalServer {
         (knows_leader, millis(age))
     }
 
-    /// Returns once this server's replies are no longer [in touch](crate::Reply::is_in_touch), at most half a second late.
+    /// Returns once this server knows no leader or its state is a second old, at most half a second late.
     pub async fn until_out_of_touch(&self) {
         let _ = self.gate.is_in_touch.subscribe().wait_for(|is_in_touch| !is_in_touch).await;
     }
