@@ -10,8 +10,8 @@ from typing import Self
 from lab.http_client import StatusError
 
 from ..resolver import A_RECORD, query
-from .neighbours import roomy_udp_socket
 from .plan import LOOPBACK
+from .upstreams import roomy_udp_socket
 
 # The limit of the C library.
 QUERY_LIMIT_S = 5

@@ -81,7 +81,7 @@ class Site(Testbed):
             self.configure(host, {})
             self.start(host)
         python = [sys.executable, "-B", "-P", "-m"]
-        self.serve("neighbours", CLIENT, plan.SERVICE_PORT, [*python, f"{__package__}.neighbours"])
+        self.serve("upstreams", CLIENT, plan.SERVICE_PORT, [*python, f"{__package__}.upstreams"])
         load = self.lab.command(CLIENT, [*python, f"{__package__}.load", str(self.size.services)])
         self.launch("load", load, stdin=subprocess.PIPE, bufsize=0)
         self.issue_tokens({host: host for host in (*SERVERS, CLIENT)})
