@@ -222,7 +222,9 @@ def main() -> bool:
     parser.add_argument("--kind", choices=["Quorate", "Consul"], help="only the agents of this program")
     parser.add_argument("--federated", action="store_true", help="up: add a second datacenter")
     parser.add_argument(
-        "--times", type=int, help="console, migrate, rehearsal, strangers: runs of each (4); hiccups (3); recovery (1)"
+        "--times",
+        type=int,
+        help="console, migrate, rehearsal, strangers: runs of each (4); hiccups (3); recovery (1); limits: rounds (3)",
     )
     parser.add_argument("--at", choices=list(ROUTES), help="console: only this route")
     parser.add_argument("--quick", action="store_true", help="console, hiccups, limits, manual: as in .ci/run")
@@ -230,7 +232,7 @@ def main() -> bool:
     parser.add_argument("--limit", type=float, default=100, help="recovery: seconds to wait for a recovery")
     parser.add_argument("--out", type=Path, help="hiccups, limits, recovery, soak: keep the logs in this directory")
     args = parser.parse_intermixed_args()
-    args.times = args.times or {"hiccups": 3, "recovery": 1}.get(args.drill, 4)
+    args.times = args.times or {"hiccups": 3, "limits": 3, "recovery": 1}.get(args.drill, 4)
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.default_int_handler)
     programs.require("ip", "ss", "openssl")
@@ -251,7 +253,7 @@ def main() -> bool:
         programs.require("nft", "strace", "setsid")
         return hiccups.run(agents, args)
     if args.drill == "limits":
-        programs.require("nft", "tc")
+        programs.require("nft", "tc", "chrt")
         return limits.run(agents, args)
     console = args.console or programs.built("console")
 

@@ -8,9 +8,11 @@ from typing import Any
 from drills import pages
 from drills.hiccups.judge import Outcome, worse_columns
 from drills.limits import judge as limits
+from drills.limits.neighbours import judge as neighbours
+from drills.limits.neighbours import plan as scenes
 from drills.limits.phases import HEALTHY
-from drills.limits.plan import CHECKS, DOMAIN_DNS, KINDS, READS
-from drills.limits.run import complaints
+from drills.limits.plan import CHECKS, DOMAIN_DNS, FULL, KINDS, READS, SMALL
+from drills.limits.run import complaints, excesses
 from drills.recovery import goals, model
 from drills.recovery.cases import CASES, OPERATOR_CASES
 from drills.recovery.judge import REASONS, TOLERANCE_S, Checkpoint, Exit, Record, judge
@@ -146,7 +148,7 @@ class Limits(unittest.TestCase):
     @staticmethod
     def outcome(kind: str = READS, failed: int = 0) -> limits.Outcome:
         tallies = {it: limits.Tally(1000, {"no answer": failed if it == kind else 0}) for it in KINDS}
-        return limits.Outcome(tallies, (0, 0, 0))
+        return limits.Outcome(tallies, limits.Figures(0, 0, 0))
 
     def test_only_kinds_that_consul_answers_are_judged_and_only_dns_has_a_tolerance(self) -> None:
         for kind, ours, theirs, is_worse in [
@@ -166,3 +168,90 @@ class Limits(unittest.TestCase):
         for consul, expected in (None, "was not measured"), (self.outcome(READS, 1000), "does not answer reads"):
             found = complaints(HEALTHY, {"Quorate": self.outcome(), "Consul": consul})
             self.assertEqual(found, [f"FAILED: Consul {expected}"])
+
+    def test_figures_may_exceed_neither_consuls_nor_the_growth_of_the_size(self) -> None:
+        more, grows = "MORE than Consul: ", "GROWS faster than the size: "
+        for ours, theirs, small, expected in [
+            ((9000, 100, 50), (9000, 100, 50), (900, 10, 5), []),
+            ((9001, 101, 51), (9000, 100, 50), (9000, 100, 50), [f"{more}log, CPU, memory"]),
+            ((9001, 101, 51), (9001, 101, 51), (900, 10, 5), [f"{grows}log, CPU, memory"]),
+            ((limits.REPORT_BYTES, 1, 1), (0, 1, 1), (0, 1, 1), []),
+            ((limits.REPORT_BYTES + 1, 1, 1), (0, 1, 1), (0, 1, 1), [f"{more}log", f"{grows}log"]),
+        ]:
+            figures = {(FULL, "Quorate"): ours, (FULL, "Consul"): theirs, (SMALL, "Quorate"): small}
+            results = {
+                run: {HEALTHY: replace(self.outcome(), figures=limits.Figures(*it))} for run, it in figures.items()
+            }
+            self.assertEqual(excesses(results, FULL, HEALTHY), expected, ours)
+
+    def test_an_outage_may_be_reported_but_not_for_each_request(self) -> None:
+        for log_bytes, expected in (limits.OUTAGE_REPORT_BYTES, []), (150_000, ["MORE than Consul: log"]):
+            theirs = self.outcome(READS, failed=1000)
+            ours = replace(theirs, figures=limits.Figures(log_bytes, 0, 0))
+            results = {(SMALL, "Quorate"): {"a fault": ours}, (SMALL, "Consul"): {"a fault": theirs}}
+            self.assertEqual(excesses(results, SMALL, "a fault"), expected)
+
+    def test_cpu_time_is_not_judged_while_the_programs_share_the_cores(self) -> None:
+        figures = {(SMALL, "Quorate"): (0, 2, 2), (SMALL, "Consul"): (0, 1, 1)}
+        results = {run: {HEALTHY: replace(self.outcome(), figures=limits.Figures(*it))} for run, it in figures.items()}
+        self.assertEqual(excesses(results, SMALL, HEALTHY), ["MORE than Consul: memory"])
+
+
+def sample(*parts: tuple[int, float], failed: int = 0) -> neighbours.Sample:
+    """Each part is a number of requests, and their latency."""
+    latencies = [latency for count, latency in parts for _ in range(count)]
+    return neighbours.Sample(latencies, limits.Tally(len(latencies), {"no answer": failed}))
+
+
+class Neighbours(unittest.TestCase):
+    QUICK = dict.fromkeys(scenes.KINDS, sample((1000, 1)))
+    USUAL = neighbours.Round(QUICK, QUICK, limits.Tally(200, {}), limits.Figures(0, 100, 50))
+
+    def complaints(self, *rounds: neighbours.Round, judges_time: bool = True) -> list[str]:
+        outcomes = {"Quorate": neighbours.Outcome(rounds), "Consul": neighbours.Outcome([self.USUAL])}
+        return neighbours.complaints(outcomes, judges_time)
+
+    def beside(self, kind: str, its_sample: neighbours.Sample) -> neighbours.Round:
+        return replace(self.USUAL, beside=self.QUICK | {kind: its_sample})
+
+    def test_the_p99_of_each_kind_may_double(self) -> None:
+        for kind in scenes.KINDS:
+            for beside, is_delayed in [
+                (sample((1000, 2)), False),
+                (sample((1000, 2.01)), True),
+                (sample((10, 500), (990, 1)), False),
+                (sample((11, 500), (989, 1)), True),
+            ]:
+                self.assertEqual(self.complaints(self.beside(kind, beside)), [f"DELAYED: {kind}"] * is_delayed)
+
+    def test_a_stall_in_one_round_is_not_outvoted_by_the_others(self) -> None:
+        stalled = self.beside(scenes.DNS, sample((31, 500), (969, 1)))
+        self.assertEqual(self.complaints(self.USUAL, stalled, self.USUAL), ["DELAYED: DNS"])
+
+    def test_a_p99_of_few_requests_does_not_pass(self) -> None:
+        short = replace(self.USUAL, beside=dict.fromkeys(scenes.KINDS, sample((500, 1))))
+        self.assertEqual(self.complaints(short), ["FAILED: too few requests for a p99"])
+        self.assertEqual(self.complaints(short, short), [])
+
+    def test_one_failed_request_fails_in_any_round(self) -> None:
+        failing = self.QUICK | {scenes.WRITES: sample((1000, 1), failed=1)}
+        cases: dict[str, Any] = {"alone": failing, "beside": failing, "neighbour": limits.Tally(200, {"429": 1})}
+        for name, failure in cases.items():
+            for judges_time in True, False:
+                found = self.complaints(self.USUAL, replace(self.USUAL, **{name: failure}), judges_time=judges_time)
+                self.assertEqual(found, [f"FAILED requests: {name}"])
+
+    def test_a_quick_run_judges_log_and_memory_but_no_time(self) -> None:
+        costly = replace(self.beside(scenes.READS, sample((1000, 9))), figures=limits.Figures(5000, 101, 51))
+        self.assertEqual(self.complaints(costly), ["DELAYED: reads", "MORE than Consul: log, CPU, memory"])
+        self.assertEqual(self.complaints(costly, judges_time=False), ["MORE than Consul: log, memory"])
+
+    def test_drill_fails_if_it_could_compare_nothing(self) -> None:
+        usual = neighbours.Outcome([self.USUAL])
+        broken = neighbours.Outcome([replace(self.USUAL, alone={scenes.DNS: sample((9, 1), failed=9)})])
+        for ours, theirs, expected in [
+            (None, usual, "Quorate was not measured"),
+            (usual, None, "Consul was not measured"),
+            (usual, broken, "Consul fails requests without a neighbour"),
+        ]:
+            self.assertEqual(neighbours.complaints({"Quorate": ours, "Consul": theirs}, True), [f"FAILED: {expected}"])

@@ -4,7 +4,8 @@ import asyncio
 import contextlib
 import http.client
 import itertools
-from collections.abc import AsyncIterator
+import re
+from collections.abc import AsyncIterator, Awaitable
 from typing import Self
 
 from lab.http_client import StatusError
@@ -15,6 +16,7 @@ from .upstreams import roomy_udp_socket
 
 # The limit of the C library.
 QUERY_LIMIT_S = 5
+NO_ANSWER = "no answer in time"
 
 
 class WrongAnswerError(Exception):
@@ -22,6 +24,32 @@ class WrongAnswerError(Exception):
 
 
 FAILURES = (OSError, EOFError, WrongAnswerError)
+
+
+def reason(error: Exception) -> str:
+    """Returns the text of an error without the addresses and ports that make equal errors differ."""
+    text = NO_ANSWER if isinstance(error, TimeoutError) else str(error)
+    return re.sub(r"\d+\.[\d.:]+", "…", text)[:160]
+
+
+async def failure_of(request: Awaitable[None], deadline: float | None) -> str:
+    """Returns why a request has failed, or an empty text."""
+    try:
+        async with asyncio.timeout_at(deadline):
+            await request
+    except FAILURES as error:
+        return reason(error)
+    return ""
+
+
+def head(method: str, path: str, token: str, length: int = 0) -> bytes:
+    """Returns the head of a request for a path below /v1."""
+    headers = f"Host: {LOOPBACK}\r\nX-Consul-Token: {token}\r\nContent-Length: {length}\r\n"
+    return f"{method} /v1/{path} HTTP/1.1\r\n{headers}\r\n".encode()
+
+
+def rcode(answer: bytes) -> int:
+    return answer[3] & 15
 
 
 async def read_message(reader: asyncio.StreamReader) -> tuple[str, dict[str, str], bytes]:
@@ -46,16 +74,24 @@ class Connection:
         self.index = 0
 
     @classmethod
+    async def connect(cls, token: str) -> Self:
+        return cls(*await asyncio.open_connection(LOOPBACK, 8500), token)
+
+    @classmethod
     @contextlib.asynccontextmanager
     async def open(cls, token: str) -> AsyncIterator[Self]:
-        reader, writer = await asyncio.open_connection(LOOPBACK, 8500)
-        with contextlib.closing(writer):
-            yield cls(reader, writer, token)
+        with contextlib.closing(await cls.connect(token)) as connection:
+            yield connection
 
-    async def request(self, method: str, path: str, body: str = "") -> bytes:
-        """Requests a path below /v1, and returns the body of a response with status 200."""
-        head = f"{method} /v1/{path} HTTP/1.1\r\nHost: {LOOPBACK}\r\nX-Consul-Token: {self.token}\r\n"
-        self.writer.write(f"{head}Content-Length: {len(body)}\r\n\r\n{body}".encode())
+    def close(self) -> None:
+        self.writer.close()
+
+    async def request(self, method: str, path: str, body: bytes = b"") -> bytes:
+        self.writer.write(head(method, path, self.token, len(body)) + body)
+        return await self.receive(method)
+
+    async def receive(self, method: str) -> bytes:
+        """Returns the body of a response with status 200."""
         first, headers, answer = await read_message(self.reader)
         status = int(first.split()[1])
         if status != http.client.OK:
@@ -80,15 +116,19 @@ class Resolver(asyncio.DatagramProtocol):
         if waiting and not waiting.done():
             waiting.set_result(data)
 
-    async def resolve(self, name: str) -> None:
-        """Sends one query, and raises unless the answer has an address."""
+    async def ask(self, name: str) -> bytes:
+        """Sends one query, and returns its answer."""
         query_id = next(self.ids).to_bytes(2)
         self.waiting[query_id] = asyncio.get_running_loop().create_future()
         self.transport.sendto(query_id + query(name)[2:], (LOOPBACK, 8600))
         try:
             async with asyncio.timeout(QUERY_LIMIT_S):
-                answer = await self.waiting[query_id]
+                return await self.waiting[query_id]
         finally:
             del self.waiting[query_id]
+
+    async def resolve(self, name: str) -> None:
+        """Raises unless the answer has an address."""
+        answer = await self.ask(name)
         if not A_RECORD.search(answer):
-            raise WrongAnswerError(f"RCODE {answer[3] & 15} without an address")
+            raise WrongAnswerError(f"RCODE {rcode(answer)} without an address")

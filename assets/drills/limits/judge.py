@@ -1,6 +1,7 @@
 """Compares what a phase has cost Quorate with what it has cost Consul."""
 
-from collections.abc import Mapping
+from collections import Counter
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -10,13 +11,25 @@ from .plan import DOMAIN_DNS, KINDS, RECURSOR_DNS
 ANSWERED_FAILING_MAX = 0.05
 # A query is sent once, and the kernel drops datagrams while a busy machine keeps an agent waiting.
 TOLERATED_SHARES = {DOMAIN_DNS: 0.01, RECURSOR_DNS: 0.01}
-FIGURES = ("log, bytes", "CPU, ms", "memory, MiB")
+# An agent may report a fault or a limit in a few lines, also where Consul is silent.
+REPORT_BYTES = 4 << 10
+# Consul logs nothing for a request that hangs. This is room for some lines about each server and each kind of request.
+OUTAGE_REPORT_BYTES = 32 << 10
+
+
+class Figures(NamedTuple):
+    log_bytes: int
+    cpu_ms: int
+    memory_mib: int
 
 
 class Tally(NamedTuple):
     total: int
     # The number of failures for each reason.
     reasons: Mapping[str, int]
+
+    def __str__(self) -> str:
+        return f"{self.failed} of {self.total}"
 
     @property
     def failed(self) -> int:
@@ -27,13 +40,17 @@ class Tally(NamedTuple):
         return self.failed <= self.total * ANSWERED_FAILING_MAX
 
 
+def tally(total: int, reasons: Iterable[str]) -> Tally:
+    """An empty reason is a success."""
+    return Tally(total, Counter(filter(None, reasons)))
+
+
 @dataclass(frozen=True)
 class Outcome:
     """The cost of one phase."""
 
     tallies: Mapping[str, Tally]
-    # One for each of `FIGURES`.
-    figures: tuple[int, int, int]
+    figures: Figures
 
 
 def unanswered_kinds(outcome: Outcome) -> list[str]:
@@ -49,7 +66,18 @@ def worse_kinds(ours: Outcome, theirs: Outcome) -> list[str]:
     return list(filter(is_worse, KINDS))
 
 
-def larger_figures(ours: Outcome, other: Outcome, factor: float = 1) -> list[str]:
-    """Returns the figures that exceed `factor` times the other's."""
-    pairs = zip(FIGURES, ours.figures, other.figures, strict=True)
-    return [name.split(",")[0] for name, our, their in pairs if our > their * factor]
+def report_bytes(other: Outcome) -> int:
+    """Returns how much Quorate may log, however little the other run has."""
+    return OUTAGE_REPORT_BYTES if unanswered_kinds(other) else REPORT_BYTES
+
+
+def larger_figures(
+    ours: Figures, other: Figures, judges_time: bool, factor: int = 1, log_bytes: int = REPORT_BYTES
+) -> list[str]:
+    """Returns the figures that exceed `factor` times the other's. A log of up to `log_bytes` never does."""
+    is_larger = {
+        "log": ours.log_bytes > max(other.log_bytes * factor, log_bytes),
+        "CPU": judges_time and ours.cpu_ms > other.cpu_ms * factor,
+        "memory": ours.memory_mib > other.memory_mib * factor,
+    }
+    return [name for name in is_larger if is_larger[name]]

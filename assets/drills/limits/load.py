@@ -1,7 +1,6 @@
 """A program on the busy host: all its applications. Its argument is the number of services.
 
-Each line of its input is the JSON of a command, which it answers with a line of JSON:
-`["catch-up", VERSION]` waits until all watchers and watches have that version of their subject, and
+Its command `["catch-up", VERSION]` waits until all watchers and watches have that version of their subject, and
 `["phase", VERSION, SECONDS, WAIT_S]` makes the requests of a phase, and returns a `Tally` for each kind.
 """
 
@@ -12,48 +11,27 @@ import json
 import re
 import sys
 import time
-from collections import Counter
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
 
 from lab.credentials import TOKEN, secret
 
 from . import plan
-from .clients import FAILURES, Connection, Resolver, WrongAnswerError, read_message
-from .judge import Tally
+from .clients import FAILURES, Connection, Resolver, WrongAnswerError, failure_of, read_message, reason
+from .commands import serve
+from .judge import Tally, tally
 
 HANDLER_S = 3
 RETRY_S = 5
 POLL_S = 0.1
 CHECKS_POLL_S = 1
-NO_ANSWER = "no answer in time"
 
 type Request = Callable[[int], Awaitable[None]]
-
-
-def reason(error: Exception) -> str:
-    """Returns the text of an error without the addresses and ports that make equal errors differ."""
-    text = NO_ANSWER if isinstance(error, TimeoutError) else str(error)
-    return re.sub(r"\d+\.[\d.:]+", "…", text)[:160]
 
 
 def version_of(entry: dict[str, Any]) -> int:
     """A key has its version in its flags, and an external service in its port."""
     return int(entry["Service"]["Port"] if "Service" in entry else entry["Flags"])
-
-
-def tally(total: int, reasons: Iterable[str]) -> Tally:
-    return Tally(total, Counter(filter(None, reasons)))
-
-
-async def failure_of(request: Awaitable[None], deadline: float) -> str:
-    """Returns why a request has failed, or an empty text."""
-    try:
-        async with asyncio.timeout_at(deadline):
-            await request
-    except FAILURES as error:
-        return reason(error)
-    return ""
 
 
 class Followers:
@@ -119,7 +97,7 @@ class Load:
             await asyncio.sleep(HANDLER_S)
             writer.write(b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 0\r\n\r\n")
 
-    async def call(self, method: str, path: str, body: str = "") -> None:
+    async def call(self, method: str, path: str, body: bytes = b"") -> None:
         async with Connection.open(next(self.tokens)) as connection:
             answer = await connection.request(method, path, body)
         if answer.strip() in (b"", b"[]", b"null", b"false"):
@@ -130,7 +108,7 @@ class Load:
             plan.DOMAIN_DNS: lambda _: self.resolver.resolve(f"{next(self.services)}.service.consul"),
             plan.RECURSOR_DNS: lambda number: self.resolver.resolve(f"host-{number}.example"),
             plan.READS: lambda _: self.call("GET", f"health/service/{next(self.services)}"),
-            plan.WRITES: lambda number: self.call("PUT", f"kv/written/{number}", "x"),
+            plan.WRITES: lambda number: self.call("PUT", f"kv/written/{number}", b"x"),
         }
 
     async def series(self, kind: str, seconds: int, deadline: float, at_once: Sequence[Awaitable[None]]) -> Tally:
@@ -183,12 +161,9 @@ class Load:
 
 async def main(size: plan.Size) -> None:
     load = Load(size)
-    commands: dict[str, Callable[..., Awaitable[object]]] = {"catch-up": load.catch_up, "phase": load.phase}
     await load.resolver.connect()
     await asyncio.start_server(load.handle_watch, plan.LOOPBACK, plan.HANDLER_PORT, backlog=size.watches)
-    while line := await asyncio.to_thread(sys.stdin.readline):
-        name, *arguments = json.loads(line)
-        print(json.dumps(await commands[name](*arguments)), flush=True)
+    await serve({"catch-up": load.catch_up, "phase": load.phase})
 
 
 if __name__ == "__main__":

@@ -34,6 +34,22 @@ class Size:
         return self.services // 10
 
     @property
+    def uploads(self) -> int:
+        return self.services // 5
+
+    @property
+    def stalled_uploads(self) -> int:
+        return self.services * 14 // 100
+
+    @property
+    def unread_lists(self) -> int:
+        return self.services // 20
+
+    @property
+    def made_up_names(self) -> int:
+        return self.services * 10
+
+    @property
     def rates(self) -> dict[str, int]:
         """Requests a second, by kind."""
         per_hundred = {DOMAIN_DNS: 45, RECURSOR_DNS: 5, READS: 10, WRITES: 5}

@@ -1,21 +1,16 @@
 """Three servers and the busy host in the production set-up, with the programs of that host."""
 
-import json
 import os
-import subprocess
-import sys
-import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any
 
 from lab.cluster import until
 from lab.credentials import grant, secret
-from lab.launcher import WAIT_LIMIT_S, Settings, wait_for
+from lab.launcher import Settings
 
-from ..hiccups.faults import process_status
 from ..testbed import CLIENT, SERVERS, Testbed
 from . import plan
+from .commands import PYTHON, Program
 
 # A silent name server costs a lookup 5 s, so a check has time for one such wait, and not for two.
 CHECK = {"interval": "3s", "timeout": "7s"}
@@ -32,7 +27,6 @@ class Site(Testbed):
         self.host_count = len(SERVERS) + 1
         self.size = size
         self.version = 0
-        self.commands_sent = 0
 
     def put_all(self, requests: list[tuple[str, object]]) -> None:
         with ThreadPoolExecutor(WRITERS) as pool:
@@ -80,10 +74,8 @@ class Site(Testbed):
         for host in SERVERS:
             self.configure(host, {})
             self.start(host)
-        python = [sys.executable, "-B", "-P", "-m"]
-        self.serve("upstreams", CLIENT, plan.SERVICE_PORT, [*python, f"{__package__}.upstreams"])
-        load = self.lab.command(CLIENT, [*python, f"{__package__}.load", str(self.size.services)])
-        self.launch("load", load, stdin=subprocess.PIPE, bufsize=0)
+        self.serve("upstreams", CLIENT, plan.SERVICE_PORT, [*PYTHON, f"{__package__}.upstreams"])
+        self.load = Program(self, f"{__package__}.load", str(self.size.services))
         self.issue_tokens({host: host for host in (*SERVERS, CLIENT)})
         self.create_tenants()
         self.put_all([(f"kv/{plan.large_key(it)}", os.urandom(LARGE_KEY_BYTES)) for it in range(self.size.subjects)])
@@ -103,36 +95,5 @@ class Site(Testbed):
             return len(passing) == self.size.services + 1
 
         self.eventually("all checks pass", all_pass, CATCH_UP_LIMIT_S)
-        self.command("catch-up", self.version)
-        self.reply("all watchers and watches are up to date", CATCH_UP_LIMIT_S)
-
-    def command(self, *words: object) -> None:
-        commands = self.processes["load"].stdin
-        assert commands
-        commands.write(f"{json.dumps(words)}\n".encode())
-        self.commands_sent += 1
-
-    def reply(self, what: str, seconds: float = WAIT_LIMIT_S) -> Any:
-        """Returns the load's reply to the last command."""
-
-        def replies() -> list[str]:
-            self.check_running()
-            return self.log("load").split("\n")[self.commands_sent - 1 : -1]
-
-        line = wait_for(what, replies, seconds, every_s=0.1)[0]
-        try:
-            return json.loads(line)
-        except ValueError:
-            raise ChildProcessError(f"the load has failed:\n{self.log_tail('load')}") from None
-
-    def usage(self) -> tuple[int, int]:
-        """Returns the bytes of log and the milliseconds of CPU time of the busy host's agent so far."""
-        # The clock of another process, as `clock_getcpuclockid` computes it.
-        cpu_s = time.clock_gettime(~self.processes[CLIENT].pid << 3 | 2)
-        return self.log_file(CLIENT).stat().st_size, round(cpu_s * 1000)
-
-    def reset_peak_memory(self) -> None:
-        Path(f"/proc/{self.processes[CLIENT].pid}/clear_refs").write_text("5")
-
-    def peak_memory_mib(self) -> int:
-        return int(process_status(self, CLIENT, "VmHWM")) >> 10
+        self.load.command("catch-up", self.version)
+        self.load.reply("all watchers and watches are up to date", CATCH_UP_LIMIT_S)
