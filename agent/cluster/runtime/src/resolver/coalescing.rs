@@ -4,8 +4,8 @@
 //!
 //! - The first lookup outlives its callers. If those give up before a name server's time is over, nobody else would
 //!   notice that it is silent.
-//! - A caller that joins gets a new lookup too, since the first may wait for a lost packet, or for the servers of a
-//!   `resolv.conf` that has been corrected. The new lookup replaces that of the previous caller.
+//! - A caller that joins gets a new lookup too, since the first may wait for a lost packet. The new lookup replaces that
+//!   of the previous caller, which in the C library keeps its thread until it ends.
 
 use std::collections::HashMap;
 use std::future::pending;

@@ -16,10 +16,11 @@ mod system_files;
 
 use std::io;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, Either, select};
 use shared_api::conditions::Kind;
 use tokio::time::timeout;
 
@@ -27,12 +28,12 @@ pub use self::exchange::Response;
 pub use self::name_servers::{NameServers, QueryError};
 pub use self::silent_servers::SilentServers;
 use self::system_files::{Source, SystemFiles};
-use crate::conditions;
+use crate::{clock, conditions};
 
 /// Above the 30 seconds that three silent name servers take by default.
 const WAIT_MAX: Duration = Duration::from_secs(60);
-/// Consul: the time after which a join stops waiting for a name server's TCP port.
-const TCP_WAIT_MAX: Duration = Duration::from_secs(2);
+/// The time that [`lookup_all`] gives TCP beyond twice that of UDP. It is short, since many firewalls drop that port.
+const TCP_GRACE: Duration = Duration::from_millis(300);
 
 /// Why a name has no address, in Go's words.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -68,13 +69,21 @@ pub async fn lookup(host: &str, port: u16) -> Answer {
     with_port(answer, port)
 }
 
-/// Like [`lookup`], for a caller that needs every address. Tries TCP first, since name servers such as Consul's trim
+/// Like [`lookup`], for a caller that needs every address. Prefers TCP, since name servers such as Consul's trim
 /// their answers over UDP without marking them as truncated.
 pub fn lookup_all(host: &str, port: u16) -> BoxFuture<'_, Answer> {
     Box::pin(async move {
-        match addresses_over_tcp(host).await {
-            Some(found) => with_port(Ok(address_order::sorted(found)), port),
-            None => lookup(host, port).await,
+        let began = clock::now();
+        let over_tcp = pin!(addresses_over_tcp(host));
+        let ordinary = pin!(lookup(host, port));
+        let ordered = |found| with_port(Ok(address_order::sorted(found)), port);
+        match select(over_tcp, ordinary).await {
+            Either::Left((Some(found), _)) => ordered(found),
+            Either::Left((None, ordinary)) => ordinary.await,
+            Either::Right((answer, over_tcp)) => {
+                let patience = clock::now().since(began) + TCP_GRACE;
+                timeout(patience, over_tcp).await.ok().flatten().map_or(answer, ordered)
+            }
         }
     })
 }
@@ -87,7 +96,7 @@ async fn addresses_over_tcp(host: &str) -> Option<Vec<SocketAddr>> {
     if !files.is_left_to_dns(host) {
         return None;
     }
-    timeout(TCP_WAIT_MAX, files.name_servers.addresses_over_tcp(host)).await.ok()?
+    files.name_servers.addresses_over_tcp(host).await
 }
 
 /// Like [`lookup`], for a caller that has a thread of its own.
@@ -121,10 +130,17 @@ pub fn http_client() -> reqwest::ClientBuilder {
 
 fn resolve(host: &str) -> BoxFuture<'_, Answer> {
     Box::pin(async move {
-        if !c_library::is_required() {
+        if c_library::is_required() {
+            return c_library::lookup(host).await;
+        }
+        loop {
             let files = SystemFiles::current().await;
-            if let Some(sources) = files.sources_for(host) {
-                return ask_in_turn(&files, &sources, host).await;
+            let Some(sources) = files.sources_for(host) else { break };
+            // A lookup starts over when `resolv.conf` changes, since its former servers may never answer.
+            tokio::select! {
+                biased;
+                answer = ask_in_turn(&files, &sources, host) => return answer,
+                () = files.resolv_conf_changed() => {}
             }
         }
         c_library::lookup(host).await

@@ -5,6 +5,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use hickory_proto::op::{Message, Query, ResponseCode};
@@ -19,6 +20,9 @@ use super::silent_servers::SilentServers;
 use super::{ip_literal, report};
 use crate::clock;
 use crate::scope::PerAgent;
+
+/// Consul: the time after which a join stops waiting for a name server's TCP port.
+const TCP_WAIT_MAX: Duration = Duration::from_secs(2);
 
 static SILENT: PerAgent<SilentServers> = PerAgent::new(SilentServers::default);
 
@@ -77,18 +81,18 @@ impl NameServers {
         Ok(responses.iter().flat_map(Response::addresses).collect())
     }
 
-    /// Asks only the first server, once. None after any failure, which is not reported: many networks close this port.
+    /// Asks only the first server, once. A failure is not reported, since many networks close this port.
     pub(super) async fn addresses_over_tcp(&self, host: &str) -> Option<Vec<SocketAddr>> {
         let server = self.first()?;
         for name in self.names_to_try(host) {
-            let mut found = Vec::new();
-            for kind in self.address_types() {
-                let question = Query::query(name.clone(), *kind);
-                let response = over_tcp(&plain_query(&question), server).await.ok()?;
-                found.extend(usable(response, &question).ok()?.addresses());
-            }
+            let ask = |kind: &RecordType| ask_over_tcp(Query::query(name.clone(), *kind), server);
+            let responses = join_all(self.address_types().iter().map(ask)).await;
+            let found: Vec<_> = responses.iter().flatten().flat_map(Response::addresses).collect();
             if !found.is_empty() {
                 return Some(found);
+            }
+            if responses.iter().any(Option::is_none) {
+                break;
             }
         }
         None
@@ -127,6 +131,10 @@ impl NameServers {
 
     /// A name with few dots is tried in the search domains first, and one that ends in a dot only as it is.
     fn names_to_try(&self, host: &str) -> Vec<Name> {
+        // The names of Tor must not reach a name server (RFC 7686).
+        if host.trim_end_matches('.').to_ascii_lowercase().ends_with(".onion") {
+            return Vec::new();
+        }
         let domains = self.conf.search_domains.iter().filter(|_| !host.ends_with('.'));
         let mut names: Vec<_> = domains.map(|domain| absolute(&format!("{host}.{domain}"))).collect();
         let has_enough_dots = host.matches('.').count() >= self.conf.ndots as usize;
@@ -198,10 +206,13 @@ impl NameServers {
     }
 }
 
-/// None for an invalid name, and for one of Tor, which must not reach a name server (RFC 7686).
+async fn ask_over_tcp(question: Query, server: SocketAddr) -> Option<Response> {
+    let response = timeout(TCP_WAIT_MAX, over_tcp(&plain_query(&question), server)).await.ok()?.ok()?;
+    usable(response, &question).ok()
+}
+
 fn absolute(host: &str) -> Option<Name> {
-    let name = format!("{}.", host.strip_suffix('.').unwrap_or(host));
-    Name::from_ascii(&name).ok().filter(|_| !name.to_ascii_lowercase().ends_with(".onion."))
+    Name::from_ascii(format!("{}.", host.strip_suffix('.').unwrap_or(host))).ok()
 }
 
 /// Passes a response that has the records or denies them. After any other, the next server is asked.
@@ -290,7 +301,7 @@ mod tests {
             ("search .", "db", "db."),
             ("", "db", "db.own.example. db."),
             ("", "a..b", ""),
-            ("search .", "db.Onion", ""),
+            ("", "db.Onion", ""),
         ];
         for (resolv_conf, host, expected) in cases {
             let names: Vec<_> = configured(resolv_conf, &[]).names_to_try(host).iter().map(Name::to_ascii).collect();
@@ -362,14 +373,16 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_the_first_server_is_asked_for_all_addresses_over_tcp() {
+    async fn the_first_server_gives_all_addresses_over_tcp_even_if_it_fails_for_aaaa() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let server = listener.local_addr().unwrap();
         Tasks::new().spawn("name server", async move {
             while let Ok((mut stream, _)) = listener.accept().await {
                 let mut query = vec![0; stream.read_u16().await.unwrap().into()];
                 stream.read_exact(&mut query).await.unwrap();
-                let response = respond(Message::from_vec(&query).unwrap(), ResponseCode::NoError, 5);
+                let query = Message::from_vec(&query).unwrap();
+                let is_a = query.queries[0].query_type() == RecordType::A;
+                let response = respond(query, if is_a { ResponseCode::NoError } else { ResponseCode::ServFail }, 5);
                 stream.write_u16(response.len().try_into().unwrap()).await.unwrap();
                 stream.write_all(&response).await.unwrap();
             }

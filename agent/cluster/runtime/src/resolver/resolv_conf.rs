@@ -12,7 +12,7 @@ const NDOTS_MAX: u32 = 15;
 const TIMEOUT_S_MAX: u32 = 30;
 const ATTEMPTS_MAX: u32 = 5;
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "the file's options are independent flags")]
 pub(super) struct ResolvConf {
     /// At least one.
@@ -57,7 +57,11 @@ impl ResolvConf {
         for line in text.lines().filter_map(|line| line.split(['#', ';']).next()) {
             match line.split_whitespace().collect::<Vec<_>>()[..] {
                 [] | ["nameserver" | "domain"] => {}
-                ["nameserver", address, ..] => servers.extend(ip_literal::parse(address, PORT)),
+                ["nameserver", address, ..] => match ip_literal::parse(address, PORT) {
+                    Some(server) => servers.push(server),
+                    // The server of a missing interface must not give its place to a later one.
+                    None => conf.has_unknown_words |= address.contains('%'),
+                },
                 ["domain", domain, ..] => domains = vec![domain],
                 ["search", ref listed @ ..] => domains = listed.to_vec(),
                 ["options", ref options @ ..] => conf.set_options(options),

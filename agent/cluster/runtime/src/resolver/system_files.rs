@@ -16,6 +16,8 @@ use crate::scope::PerAgent;
 
 /// The files are read again after this time, as in Go.
 const AGE_MAX: Duration = Duration::from_secs(5);
+/// How often a lookup that waits looks for newer files.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 static LAST_READ: PerAgent<Mutex<Option<Arc<SystemFiles>>>> = PerAgent::new(Mutex::default);
 
@@ -51,6 +53,15 @@ impl SystemFiles {
         let files = Arc::new(Self::parse(&switch, &hosts, &resolv_conf, &own_name));
         *last_read = Some(Arc::clone(&files));
         files
+    }
+
+    pub(super) async fn resolv_conf_changed(&self) {
+        loop {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            if Self::current().await.name_servers.conf != self.name_servers.conf {
+                return;
+            }
+        }
     }
 
     fn parse(switch: &str, hosts: &str, resolv_conf: &str, own_name: &str) -> Self {
@@ -159,7 +170,7 @@ mod tests {
     #[test]
     fn the_c_library_is_asked_only_where_the_files_name_something_else() {
         let ubuntu = "passwd: files\nhosts:  files mdns4_minimal [NOTFOUND=return] dns myhostname # a\n";
-        let cases: [(&str, &str, &str, Option<&[Source]>); 14] = [
+        let cases: [(&str, &str, &str, Option<&[Source]>); 15] = [
             ("", "", "db.example", Some(&[Files, Dns])),
             ("hosts: dns files", "options rotate timeout:2 single-request-reopen", "db", Some(&[Dns, Files])),
             ("# hosts: ldap\r\nhosts:\tfiles\r\n", "", "db", Some(&[Files])),
@@ -171,7 +182,8 @@ mod tests {
             ("hosts: myhostname files [ NOTFOUND=return ] dns", "", "db", None),
             ("", "options unheard-of", "db", None),
             ("", "sortlist 10.0.0.0/255.0.0.0", "db", None),
-            ("", "nameserver fe80::1%br-lan", "db", Some(&[Files, Dns])),
+            ("", "nameserver fe80::1%1", "db", Some(&[Files, Dns])),
+            ("", "nameserver fe80::1%missing0", "db", None),
             ("", "", "127.1", None),
             ("", "", "fe80::1%eth0", None),
         ];
