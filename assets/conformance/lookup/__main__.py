@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
+from conformance.lookup import scenarios
 from conformance.lookup.generate import Case, draw_case
 from conformance.lookup.host import Program, agent_program, go_program, observe
 from conformance.lookup.judge import KNOWN, Difference, differences
@@ -18,7 +19,7 @@ from lab.isolation import isolate
 
 # A run of this many cases meets each known difference.
 COUNT = 200
-ERRORS = ("no such host", "i/o timeout", "failure")
+WITHOUT_ADDRESSES = ("no such host", "i/o timeout", "failure", "no address with a route")
 
 
 def parse() -> argparse.Namespace:
@@ -49,7 +50,7 @@ def report(seed: int, case: Case, unexplained: list[Difference]) -> None:
 def main() -> int:
     args = parse()
     programs.require("ip", "go", "mount", "hostname")
-    agent = agent_program(args.agent or programs.built("agent"))
+    agent = args.agent or programs.built("agent")
     if os.geteuid() != 0:
         sys.exit("needs root, to capture packets in its namespaces")
     isolate()
@@ -59,20 +60,24 @@ def main() -> int:
         go = f"{directory}/lookup"
         build = ["go", "build", "-buildvcs=false", "-o", go]
         subprocess.run(build, cwd=Path(__file__).with_name("go"), env=os.environ | {"CGO_ENABLED": "0"}, check=True)
-        results = pool.map(partial(compare, agent, go_program(go)), cases.values())
+        misses = pool.submit(scenarios.misses, agent)
+        results = pool.map(partial(compare, agent_program(agent), go_program(go)), cases.values())
         for (seed, case), (theirs, found) in zip(cases.items(), results, strict=True):
-            outcomes.update(it if it in ERRORS else "addresses" for it in theirs)
-            reasons.update(known.manual for it in found for known in it.reasons)
+            outcomes.update(it if it in WITHOUT_ADDRESSES else "addresses" for it in theirs)
+            # A difference that needs several amendments does not show which of them.
+            reasons.update(it.reasons[0].manual for it in found if len(it.reasons) == 1)
             verdicts.update("explained" if it.reasons else "failed" for it in found)
             if unexplained := [it for it in found if not it.reasons]:
                 report(seed, case, unexplained)
+    for line in misses.result():
+        print("DIFF", line)
     stale = [it for it in KNOWN if not reasons[it.manual] and args.count >= COUNT]
     for known in KNOWN:
         print(f"{'STALE' if known in stale else 'KNOWN'} {reasons[known.manual]:4} {known.manual}")
     print("Go's outcomes:", ", ".join(f"{count} {it}" for it, count in outcomes.most_common()))
     same = outcomes.total() - verdicts.total()
     print(f"{same} lookups were the same, {verdicts['explained']} explained, {verdicts['failed']} failed")
-    return 1 if verdicts["failed"] or stale or not outcomes["addresses"] else 0
+    return 1 if verdicts["failed"] or misses.result() or stale or not outcomes["addresses"] else 0
 
 
 if __name__ == "__main__":

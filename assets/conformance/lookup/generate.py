@@ -1,6 +1,7 @@
 """Draws a host's files, its name servers and the names to look up from a seed."""
 
 import random
+import re
 from dataclasses import dataclass
 
 from conformance.lookup.name_server import BEHAVIOURS, Zone
@@ -23,7 +24,18 @@ NETWORKS = (
 )
 NAME_FORMS = (
     *("n{}", "n{}", "N{}", "n{}.", "n{}.corp", "n{}.corp", "n{}.Corp.example", "n{}.corp.example."),
-    *("_n{}.x_y", "n{}.onion", "n{}..corp", "n{}." + "x" * 64, "n{}" + ".x" * 122, "n{}" + ".x" * 16),
+    *("_n{}.x_y", "n{}..corp", "n{}." + "x" * 64, "n{}" + ".x" * 122, "n{}" + ".x" * 16),
+)
+SPECIAL_NAMES = (
+    "short",
+    "short.",
+    "odd..name",
+    "stale.corp",
+    "dash-.corp",
+    "hidden.onion",
+    "10.257",
+    "10.0.0.9",
+    LINK_LOCAL,
 )
 SWITCHES = (
     *["hosts: files dns"] * 5,
@@ -77,15 +89,16 @@ def draw_case(seed: int, name_count: int) -> Case:
     if is_order_open and len(used) > 1:
         # Servers that may be asked in any order must agree on the data. Those beyond the third still differ.
         numbers |= dict.fromkeys(used, 0)
-        behaviours |= {it: "is sound" for it in used if behaviours[it] == "denies"}
+        behaviours |= {it: "is sound" for it in used if behaviours[it] in ("denies", "trims over UDP")}
 
     files = {
         "nsswitch.conf": rng.choice(SWITCHES) + "\n",
         "resolv.conf": draw_resolv_conf(rng, listed, options),
         "hosts": draw_hosts(rng, names),
     }
-    names += rng.sample(["short", "short.", "10.257", "10.0.0.9", LINK_LOCAL, "dash-.corp", "stale.corp"], 2)
-    zone |= {"dash-.corp.": ["10.{}.0.1"], "dash.corp.": ["10.{}.0.1"], "stale.corp.": ["10.{}.0.2"]}
+    names += rng.sample(SPECIAL_NAMES, 2)
+    known = ("dash-.corp.", "dash.corp.", "stale.corp.", "hidden.onion.", "hidden.onion.a.example.")
+    zone |= {it: ["10.{}.0.1"] for it in known}
     own_ipv6 = rng.sample(["2001:db8::2", "fd00::2", "2002::2"], rng.choice([0, 1, 1, 2]))
     return Case(rng.choice(["host", "host.own.example"]), own_ipv6, files, behaviours, numbers, used, zone, names)
 
@@ -119,10 +132,10 @@ def draw_resolv_conf(rng: random.Random, servers: list[str], options: list[str])
 
 def draw_hosts(rng: random.Random, names: list[str]) -> str:
     special = [LINK_LOCAL, "::ffff:10.9.1.1", "10.9.0.256", "10.9.0.01", "# 10.9.0.1"]
-    lines = ["10.9.9.9 short", "fe80::1%gone0 stale.corp"]
+    lines = ["10.9.9.9 short", "10.9.9.8 odd..name", "fe80::1%gone0 stale.corp"]
     for name in rng.sample(names, len(names) // 3):
-        # `short` is the one name without a dot that is also asked with a final one.
-        if name.endswith(".") and name.count(".") == 1:
+        # `short.` and `odd..name` stand for these kinds of names, since known.toml has to name them.
+        if re.search(r"^\w+\.$|\.\.|x{64}", name):
             continue
         for at in range(1, rng.choice([2, 2, 3, 5])):
             address = rng.choice([f"{rng.choice(NETWORKS).format(9)}{at}", rng.choice(special)])

@@ -42,17 +42,24 @@ def agent_program(path: str) -> Program:
     def run(lab: Cluster, wrapper: list[str], targets: list[str]) -> list[str]:
         # The checks of a file run once right after the start. The interval puts off their next run.
         checks = [{"name": it, "tcp": it, "interval": "100000h", "timeout": f"{LIMIT_S}s"} for it in targets]
-        lab.configure("agent", {"log_level": "warn", "connect": {"enabled": False}, "checks": checks})
-        lab.start_agent("agent", path, "-dev", wrapper=wrapper)
-
-        def outputs() -> list[str] | None:
-            states = lab.get("agent/checks")
-            found = [states[target]["Output"] for target in targets]
-            return found if all(found) else None
-
-        return lab.eventually("each check has run", outputs, LIMIT_S)
+        start_agent(lab, path, wrapper, checks)
+        return await_outputs(lab, targets)
 
     return run
+
+
+def start_agent(lab: Cluster, path: str, wrapper: list[str], checks: list[dict[str, str]]) -> None:
+    lab.configure("agent", {"log_level": "warn", "connect": {"enabled": False}, "checks": checks})
+    lab.start_agent("agent", path, "-dev", wrapper=wrapper)
+
+
+def await_outputs(lab: Cluster, checks: list[str]) -> list[str]:
+    def outputs() -> list[str] | None:
+        states = lab.get("agent/checks")
+        found = [states[check]["Output"] for check in checks]
+        return found if all(found) else None
+
+    return lab.eventually("each check has run", outputs, LIMIT_S)
 
 
 def observe(case: Case, program: Program) -> list[str]:

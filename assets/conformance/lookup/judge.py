@@ -4,6 +4,7 @@ import json
 import tomllib
 from collections.abc import Callable, Sequence
 from dataclasses import asdict, dataclass
+from functools import cache
 from pathlib import Path
 
 from conformance.lookup.generate import Case
@@ -14,8 +15,8 @@ type Observe = Callable[[Case], list[str]]
 @dataclass(frozen=True)
 class Known:
     manual: str
-    treats: list[str]
-    like: str
+    amend: dict[str, str]
+    go: str | None = None
 
 
 KNOWN = [Known(**it) for it in tomllib.loads(Path(__file__).with_name("known.toml").read_text())["difference"]]
@@ -27,14 +28,14 @@ class Difference:
     go: str
     agent: str
     # Empty if nothing explains it.
-    reasons: Sequence[Known] = ()
+    reasons: Sequence[Known]
 
 
 def amended(case: Case, reasons: Sequence[Known]) -> Case:
     text = json.dumps(asdict(case))
     for known in reasons:
-        for drawn in known.treats:
-            text = text.replace(drawn, known.like)
+        for drawn, equivalent in known.amend.items():
+            text = text.replace(drawn, equivalent)
     return Case(**json.loads(text))
 
 
@@ -48,9 +49,17 @@ def differences(case: Case, ours: list[str], theirs: list[str], observe_go: Obse
     """A reason counts only if Go has the agent's outcome once the case is amended as that reason says."""
     differing = [at for at in range(len(ours)) if not agree(case, ours[at], theirs[at])]
     applicable = [it for it in KNOWN if amended(case, [it]) != case]
-    explained: dict[int, Sequence[Known]] = {}
-    for reasons in *([it] for it in applicable), applicable:
-        if len(explained) < len(differing):
-            outcomes = observe_go(amended(case, reasons))
-            explained = {at: reasons for at in differing if agree(case, ours[at], outcomes[at])} | explained
-    return [Difference(case.names[at], theirs[at], ours[at], explained.get(at, ())) for at in differing]
+
+    @cache
+    def outcomes_after(*indexes: int) -> list[str]:
+        return observe_go(amended(case, [applicable[it] for it in indexes]))
+
+    def explain(at: int) -> list[Known]:
+        """Tries each reason alone, and then all together."""
+        allowed = [index for index, it in enumerate(applicable) if it.go in (None, theirs[at])]
+        for indexes in *([it] for it in allowed), allowed:
+            if agree(case, ours[at], outcomes_after(*indexes)[at]):
+                return [applicable[it] for it in indexes]
+        return []
+
+    return [Difference(case.names[at], theirs[at], ours[at], explain(at)) for at in differing]

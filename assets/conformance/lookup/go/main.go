@@ -39,6 +39,10 @@ func contact(target string) error {
 	if err != nil {
 		return err
 	}
+	if len(addresses) == 0 {
+		// Go returns neither addresses nor an error for a name that it must not send to any server.
+		return &net.DNSError{Name: host, Err: "no such host"}
+	}
 	for _, address := range addresses {
 		// Nothing listens: the comparison watches the attempts.
 		if connection, err := net.DialTimeout("tcp", net.JoinHostPort(address.String(), port), time.Second); err == nil {
