@@ -89,17 +89,23 @@ groups_of_agent() {
     } | sort -u | tr '\n' , | sed 's/,$//'
 }
 
-# agent_may TEST PATH: runs `test` as the agent's user.
-agent_may() { "$setpriv" --reuid "$user" --regid "$group" --groups "$groups" test "$1" "$2"; }
+# as_agent [OPTION OF SETPRIV]... PROGRAM [ARGUMENT]...
+as_agent() { "$setpriv" --reuid "$user" --regid "$group" --groups "$groups" "$@"; }
+
+# with_chown PROGRAM [ARGUMENT]...: runs it as root, and if that fails, as the agent's user with the capability CHOWN.
+# Without DAC_OVERRIDE, root cannot enter a closed directory, but its new owner can.
+with_chown() { "$@" || as_agent --inh-caps +chown --ambient-caps +chown "$@"; } 2>/dev/null
 
 # Gives the data directory to the agent's user, with all that root has put there, such as a snapshot.
 # An error does not matter here: the agent names a file that it needs and cannot use.
 own_data() {
     mkdir -p "$data" 2>/dev/null || true
-    find "$data/." -maxdepth 0 ! -user "$user" -exec chown "$user:$group" {} + 2>/dev/null || true
+    with_chown find "$data/" -maxdepth 0 ! -user "$user" -exec chown "$user:$group" {} + || true
     # The configuration may be inside it, or be the same directory, also by another mount.
-    if [ -e "$config" ]; then set -- -samefile "$config/." -prune -o; fi
-    find "$data/." -xdev "$@" ! -user "$user" -exec chown -h "$user:$group" {} + 2>/dev/null || true
+    # A directory changes its owner before it is entered.
+    with_chown find "$data/" -xdev -type d -exec test {} -ef "$config" \; -prune \
+        -o -type d ! -user "$user" -exec chown -h "$user:$group" {} \; \
+        -o ! -user "$user" -exec chown -h "$user:$group" {} + || true
 }
 
 # Gives the configuration directory, but no file in it, to the agent's user if that cannot use it otherwise.
@@ -107,8 +113,8 @@ own_data() {
 open_config() {
     # A command such as `tls ca create` writes into its working directory.
     if [ "$PWD" = "${config%/}" ]; then access=-w; else access=-r; fi
-    if ! agent_may "$access" "$config/."; then
-        chown "$user:$group" "$config/." 2>/dev/null || true
+    if ! as_agent test "$access" "$config/."; then
+        with_chown chown "$user:$group" "$config/" || true
     fi
 }
 
@@ -187,8 +193,8 @@ setpriv=/usr/bin/setpriv
 [ -x "$setpriv" ] || setpriv=/bin/setpriv
 
 # Only a directory that the command uses may change its owner.
-case "$PWD $*" in *"${config%/}"*) open_config ;; esac
 case "$PWD $*" in *"${data%/}"*) own_data ;; *) if starts_agent "$@"; then own_data; fi ;; esac
+case "$PWD $*" in *"${config%/}"*) open_config ;; esac
 [ -z "$private" ] || chown -R "$user" "$private"
 
 if [ -n "$binds_privileged_ports" ]; then

@@ -31,6 +31,7 @@ mount -B run /run
 PATH=$PWD/bin:$PATH exec sh "$@"
 """
 AGENT = "agent -data-dir=my data -config-dir=my config"
+FOUR_CAPABILITIES = "--bounding-set=-all,+chown,+setuid,+setgid,+kill"
 OWN, VARIABLE = '{"datacenter": "fra"}', '{"a": "\\n"}'
 
 
@@ -73,6 +74,21 @@ class Entrypoint(unittest.TestCase):
         self.assertEqual(self.start("agent -server"), f"100:1000 0 {AGENT} -server")
         self.assertEqual([self.owner(it) for it in ("my data", "my data/a.snap")], [(100, 1000)] * 2)
         self.assertEqual([self.owner(it) for it in ("my config", "passwd")], [(0, 0)] * 2)
+
+    def test_four_capabilities_suffice_for_closed_volumes_of_any_owner(self) -> None:
+        data = ["my data", "my data/raft", "my data/raft/log", "my data/raft/log/1", "my data/node-id"]
+        config = ["my data/etc/config", "my data/etc/config/.env"]
+        for name in "my data/raft/log", config[0]:
+            (self.root / name).mkdir(parents=True)
+        for owner in 0, 4711:
+            for name in *data, "my data/etc", *config:
+                (self.root / name).touch()
+                (self.root / name).chmod(0o700)
+                os.chown(self.root / name, owner, owner)
+            started = self.start(user=FOUR_CAPABILITIES, CONFIG_DIR=config[0], LOCAL_CONFIG=VARIABLE)
+            self.assertRegex(started, "^100:1000 0 agent ")
+            self.assertEqual({self.owner(it) for it in [*data, config[0]]}, {(100, 1000)})
+            self.assertEqual(self.owner(config[1]), (owner, owner))
 
     def test_a_closed_configuration_directory_changes_its_owner_only_for_a_command_that_reads_it(self) -> None:
         (self.root / "my config").chmod(0o700)
