@@ -1,4 +1,4 @@
-//! What the program takes from its host, as Consul does: its name, the time zone and the default route.
+//! What the program takes from its host, as Consul does: its name, the time zone, the default route and the interfaces.
 
 use std::path::Path;
 use std::process::Command;
@@ -62,18 +62,25 @@ const ROUTES: &[(&[&str], &str, &str)] = &[
     (&["via 10.1.0.1 table 7"], "<10.0.0.5>", "No default interface found"),
 ];
 
+/// Validates a configuration with the template in angle brackets. Both programs quote its first word when they refuse that
+/// as an address.
+fn validate(program: &Path, template: &str) -> String {
+    let dir = scratch();
+    let file = dir.path().join("agent.hcl");
+    std::fs::write(&file, format!(r#"data_dir = "d" bind_addr = "127.0.0.1" client_addr = "<{template}>""#)).unwrap();
+    output(program, &["validate", &file.to_string_lossy()])
+}
+
+fn ip(line: &str) {
+    assert!(Command::new("ip").args(line.split(' ')).status().unwrap().success(), "{line}");
+}
+
 #[test]
 #[ignore = "needs root and a real Consul"]
 fn the_default_route_selects_the_address_that_consul_selects() {
-    let dir = scratch();
-    let file = dir.path().join("agent.hcl");
-    // Both programs quote the expanded template when they refuse it as an address.
     let expands_to = |program: &Path, template: &str, expected: &str| {
-        let config = format!(r#"data_dir = "d" bind_addr = "127.0.0.1" client_addr = "<{{{{ {template} }}}}>""#);
-        std::fs::write(&file, config).unwrap();
-        output(program, &["validate", &file.to_string_lossy()]).contains(expected)
+        validate(program, &format!("{{{{ {template} }}}}")).contains(expected)
     };
-    let ip = |line: &str| assert!(Command::new("ip").args(line.split(' ')).status().unwrap().success(), "{line}");
     Namespaces::new(1).hosts[0].within(|| {
         for (number, prefix) in [16, 24, 24].into_iter().enumerate() {
             ip(&format!("link add e{number} up type veth peer name p{number}"));
@@ -86,6 +93,40 @@ fn the_default_route_selects_the_address_that_consul_selects() {
             assert!(expands_to(AGENT.as_ref(), "GetPrivateIP", address), "{routes:?}");
             assert!(expands_to(AGENT.as_ref(), DEFAULT_INTERFACE, interface), "{routes:?}");
             routes.iter().for_each(|route| ip(&format!("route delete default {route}")));
+        }
+    });
+}
+
+/// Templates whose output has no white space.
+const TEMPLATES: &[&str] = &[
+    "{{range $i, $e := GetPrivateInterfaces}}{{if eq $e.MTU 2800}}{{if $i}},{{end}}{{attr `address` $e}}{{end}}{{end}}",
+    "{{range . | include `type` `IPv4`}}{{.Name}},{{.Index}},{{.MTU}},{{.HardwareAddr}},{{.Flags}},{{.Type}};{{end}}",
+    "{{range $e := $}}{{.SockAddr}},{{$e.SockAddr.NetIP}},{{.SockAddr.Maskbits}},{{len .SockAddr.String}};{{end}}",
+    "{{range $}}{{attr `hex` .}},{{attr `binary` .}},{{attr `octets` . | len}};{{end}}{{attr `uint32` $}}",
+    "{{with $all := GetPrivateInterfaces | include `name` `e1` -}} {{join `address` `,` $all}} {{- end}}",
+    "{{with GetInterfaceIP `none`}}{{.}}{{else}}{{or GetPublicIP GetPrivateIP}}{{end}}",
+    "{{range GetPublicInterfaces}}some{{else}}{{len .}}{{end}}",
+    "{{$last := ``}}{{range $}}{{if and (ne .Name `lo`) (lt .MTU 2000)}}{{$last = .Name}}{{end}}{{end}}{{$last}}",
+    "{{if GetPublicIP}}a{{else if not GetPrivateIP}}b{{else}}{{printf `%s:%d` GetPrivateIP 8301}}{{end}}",
+    "{{(index GetPrivateInterfaces 1).Name}},{{slice `eth0` 1 3}},{{slice . 1 | len}},{{print `a` 1 `b`}}",
+];
+
+#[test]
+#[ignore = "needs root and a real Consul"]
+fn templates_with_blocks_and_fields_expand_as_in_consul() {
+    let expansion = |program: &Path, template: &str| {
+        let printed = validate(program, template);
+        let word = printed.split_once("invalid ip address: <").and_then(|(_, rest)| rest.split_once('>'));
+        word.unwrap_or_else(|| panic!("{template}: {printed}")).0.to_owned()
+    };
+    Namespaces::new(1).hosts[0].within(|| {
+        for (number, mtu) in [1_500, 2_800, 2_800].into_iter().enumerate() {
+            ip(&format!("link add e{number} up mtu {mtu} type veth peer name p{number}"));
+            ip(&format!("address add 10.{number}.0.5/{} dev e{number}", 16 + number));
+        }
+        ip("address add fd00::5/64 dev e1 nodad");
+        for template in TEMPLATES {
+            assert_eq!(expansion(AGENT.as_ref(), template), expansion(&real_consul::program(), template), "{template}");
         }
     });
 }

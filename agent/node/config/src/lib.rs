@@ -32,6 +32,8 @@ mod join_target;
 mod key;
 mod load;
 mod lookup;
+#[cfg(target_os = "linux")]
+mod netlink;
 #[cfg(test)]
 mod real_world_tests;
 #[cfg(test)]
@@ -107,6 +109,17 @@ pub struct Interface {
     pub flags: u32,
     /// The host's IPv4 default route, if it uses this interface.
     pub default_route: Option<DefaultRoute>,
+    /// Known only on Linux.
+    pub link: Option<Link>,
+}
+
+/// The properties of an interface that templates read as `.Index`, `.MTU` and `.HardwareAddr`.
+#[derive(Debug, Clone)]
+pub struct Link {
+    pub index: u32,
+    pub mtu: u32,
+    /// In the form `02:00:5e:10:00:01`. Empty for the loopback interface and for tunnels.
+    pub hardware_address: String,
 }
 
 impl Interface {
@@ -133,6 +146,7 @@ impl Interface {
             prefix: prefix.parse().expect("a prefix"),
             flags: if name == "lo" { 0x9 } else { 0x1003 },
             default_route: None,
+            link: None,
         }
     }
 }

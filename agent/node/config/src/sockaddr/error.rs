@@ -1,6 +1,10 @@
 //! Why a template cannot be expanded. The texts are those of Go's `text/template` and of go-sockaddr where they have
 //! one.
 
+use super::evaluator::WORK_MAX;
+use super::lexer::TOKENS_MAX;
+use super::parser::DEPTH_MAX;
+
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum TemplateError {
     #[error("unclosed action: }}}} is missing")]
@@ -22,13 +26,20 @@ pub(crate) enum TemplateError {
     /// A token that is not allowed at its place, as Go prints it.
     #[error("unexpected {0} in the template")]
     UnexpectedToken(String),
-    #[error("variables are not supported in address templates: write one pipeline")]
-    Variable,
-    /// A control structure, which is not supported. Holds its keyword, such as `range`.
-    #[error("{{{{ {0} }}}} is not supported in address templates: write one pipeline")]
-    ControlStructure(String),
-    #[error("the template is nested too deeply")]
+    #[error("{{{{ {0} }}}} is not closed: add {{{{ end }}}}")]
+    UnclosedBlock(&'static str),
+    #[error("unexpected {{{{ {0} }}}}: no open block takes it")]
+    Misplaced(&'static str),
+    #[error("{{{{ {0} }}}} is not supported in address templates: write the named template in its place")]
+    NamedTemplate(String),
+    #[error("undefined variable {0:?}")]
+    UnknownVariable(String),
+    #[error("the template nests more than {DEPTH_MAX} blocks")]
     TooDeep,
+    #[error("an action has more than {TOKENS_MAX} words and signs: split it with a variable")]
+    TooLong,
+    #[error("the template produces more than {WORK_MAX} values and bytes: filter the interfaces before a range")]
+    TooMuchWork,
     #[error("missing value for command")]
     EmptyCommand,
     /// A token that stands where a function is needed, as Go prints it.
@@ -42,8 +53,21 @@ pub(crate) enum TemplateError {
     ArgumentKind(String),
     #[error("error calling {function}: {cause}")]
     Call { function: String, cause: FunctionError },
-    #[error("the pipeline ends in a list of interfaces: add | attr \"address\" or | join \"address\" \" \"")]
-    NotText,
+    #[error("{function} does not take {kinds}")]
+    Arguments { function: String, kinds: String },
+    #[error("error calling {function}: index out of range, the length is {length}")]
+    OutOfRange { function: &'static str, length: usize },
+    #[error("printf cannot format {kinds} by {format:?}: give one of %s, %d, %t, %q and %v for each, without a width")]
+    Format { format: String, kinds: String },
+    #[error("range can't iterate over {0}: give it a list, such as GetPrivateInterfaces")]
+    NotList(&'static str),
+    #[error("can't evaluate field {name} in {kind}")]
+    UnknownField { name: String, kind: &'static str },
+    /// The field, and the name of the interface.
+    #[error("this system does not report the {0} of {1}: select the interface by its name")]
+    UnknownLink(String, String),
+    #[error("the pipeline ends in {0}: add | attr \"address\"")]
+    NotText(&'static str),
 }
 
 /// Why a function refuses its arguments.

@@ -1,25 +1,9 @@
-//! The template functions: their arguments and their results.
+//! The functions of go-sockaddr: their arguments and their results.
 
 use super::error::{FunctionError, TemplateError};
 use super::interfaces::{self, attribute, matcher, sort};
+use super::value::Value;
 use crate::{Host, Interface};
-
-#[derive(Debug, Clone)]
-pub(super) enum Value {
-    Interfaces(Vec<Interface>),
-    Text(String),
-    Number(i64),
-}
-
-impl Value {
-    pub(super) fn into_text(self) -> Result<String, TemplateError> {
-        match self {
-            Value::Text(text) => Ok(text),
-            Value::Number(number) => Ok(number.to_string()),
-            Value::Interfaces(_) => Err(TemplateError::NotText),
-        }
-    }
-}
 
 /// Calls a function. A piped value is the last argument.
 pub(super) fn call(name: &str, arguments: Vec<Value>, host: &Host) -> Result<Value, TemplateError> {
@@ -27,7 +11,7 @@ pub(super) fn call(name: &str, arguments: Vec<Value>, host: &Host) -> Result<Val
     let mut arguments = arguments.into_iter();
     let arguments = (arguments.next(), arguments.next(), arguments.next());
 
-    let Some(wanted) = arity(name) else { return Err(unknown(name)) };
+    let wanted = arity(name).ok_or_else(|| TemplateError::UnknownFunction(name.to_owned()))?;
     if count != wanted {
         return Err(TemplateError::ArgumentCount { function: name.to_owned(), wanted, count });
     }
@@ -109,6 +93,9 @@ fn transform(name: &str, arguments: Arguments) -> Result<Value, TemplateError> {
             let value = list.first().map(|one| attribute(one, &attr)).transpose().map_err(failed)?;
             Ok(Text(value.unwrap_or_default()))
         }
+        ("attr", (Some(Text(attr)), Some(Value::Interface(one)), _)) => {
+            attribute(&one, &attr).map(Text).map_err(failed)
+        }
         ("join", (Some(Text(attr)), Some(Text(separator)), Some(Interfaces(list)))) => {
             let values: Result<Vec<_>, _> = list.iter().map(|one| attribute(one, &attr)).collect();
             Ok(Text(values.map_err(failed)?.join(&separator)))
@@ -132,7 +119,7 @@ fn include(mut list: Vec<Interface>, selector: &str, value: &str) -> Result<Vec<
 }
 
 /// The number of arguments, including a piped one. None for an unknown function.
-fn arity(name: &str) -> Option<usize> {
+pub(super) fn arity(name: &str) -> Option<usize> {
     Some(match name {
         "GetAllInterfaces"
         | "GetDefaultInterfaces"
@@ -147,15 +134,6 @@ fn arity(name: &str) -> Option<usize> {
         "include" | "exclude" | "math" | "join" => 3,
         _ => return None,
     })
-}
-
-fn unknown(name: &str) -> TemplateError {
-    match name {
-        "with" | "range" | "if" | "else" | "end" | "define" | "template" | "block" => {
-            TemplateError::ControlStructure(name.to_owned())
-        }
-        _ => TemplateError::UnknownFunction(name.to_owned()),
-    }
 }
 
 fn first(list: &[Interface]) -> Value {

@@ -212,7 +212,7 @@ pub(super) fn matcher(selector: &str, value: &str) -> Result<Matcher, FunctionEr
     }
 }
 
-fn family(one: &Interface) -> &'static str {
+pub(super) fn family(one: &Interface) -> &'static str {
     if one.addr.is_ipv4() { "IPv4" } else { "IPv6" }
 }
 
@@ -301,6 +301,18 @@ pub(super) fn math(one: &mut Interface, operation: &str, value: &str) -> Result<
     Ok(())
 }
 
+/// Formats the address with its prefix length, unless its network has no other address.
+pub(super) fn with_prefix(one: &Interface) -> String {
+    let is_alone = Bits::of(one.addr).host_mask(one.prefix) == 0;
+    if is_alone { one.addr.to_string() } else { format!("{}/{}", one.addr, one.prefix) }
+}
+
+/// Formats the flags as Go does, which writes `pointtopoint` without the hyphens of the selector.
+pub(super) fn flags(one: &Interface) -> String {
+    let set = FLAGS.iter().filter(|(_, bit)| one.flags & bit != 0).map(|(name, _)| name.replace('-', ""));
+    set.collect::<Vec<_>>().join("|")
+}
+
 /// Formats one attribute.
 pub(super) fn attribute(one: &Interface, name: &str) -> Result<String, FunctionError> {
     let bits = Bits::of(one.addr);
@@ -312,13 +324,17 @@ pub(super) fn attribute(one: &Interface, name: &str) -> Result<String, FunctionE
     Ok(match &*name.to_lowercase() {
         "address" | "host" => one.addr.to_string(),
         "name" => one.name.clone(),
-        "string" if hosts == 0 => one.addr.to_string(),
-        "string" => format!("{}/{}", one.addr, one.prefix),
+        "string" => with_prefix(one),
         "type" => family(one).to_owned(),
-        "flags" => {
-            let set = FLAGS.iter().filter(|(_, bit)| one.flags & bit != 0).map(|(name, _)| *name);
-            set.collect::<Vec<_>>().join("|")
+        "flags" => flags(one),
+        "binary" => format!("{:01$b}", bits.value, bits.width as usize),
+        "hex" => format!("{:01$x}", bits.value, bits.width as usize / 4),
+        "octets" => {
+            let octets = bits.value.to_be_bytes().map(|octet| octet.to_string());
+            octets[octets.len() - bits.width as usize / 8..].join(" ")
         }
+        "uint32" if one.addr.is_ipv4() => bits.value.to_string(),
+        "uint128" if one.addr.is_ipv6() => bits.value.to_string(),
         "network" => bits.at(first).to_string(),
         "broadcast" if one.addr.is_ipv4() => bits.at(last).to_string(),
         "first_usable" => bits.at(first + ends).to_string(),

@@ -1,7 +1,10 @@
 //! Tests of address templates. The expected results are those of Consul 1.8.7 on a host with the same interfaces.
 
+use proptest::prelude::*;
+use proptest::sample::select;
+
 use super::expand;
-use crate::{DefaultRoute, Host, Interface};
+use crate::{DefaultRoute, Host, Interface, Link};
 
 fn host() -> Host {
     let of = Interface::for_tests;
@@ -20,6 +23,10 @@ fn host() -> Host {
     ];
     interfaces[6].default_route = Some(DefaultRoute::Plain);
     interfaces[10].flags = 0x1002;
+    for (index, one) in (1..).zip(&mut interfaces[..10]) {
+        let mtu = if one.name == "eth0" { 2_800 } else { 1_500 };
+        one.link = Some(Link { index, mtu, hardware_address: String::new() });
+    }
     Host { hostname: "h".to_owned(), interfaces }
 }
 
@@ -157,8 +164,6 @@ fn errors_have_the_function_and_the_value() {
         "error calling sort: unknown sort type: \"foo\"",
     );
     refused("{{ GetPrivateInterfaces }}", "add | attr \"address\"");
-    refused("{{ range . }}{{ end }}", "{{ range }} is not supported");
-    refused("{{ with $x := . }}", "variables are not supported");
     refused("{{ GetPrivateIP", "}} is missing");
     refused("{{ GetInterfaceIP \"eth0 }}", "unterminated quoted string");
     refused("{{ }}", "missing value for command");
@@ -167,5 +172,100 @@ fn errors_have_the_function_and_the_value() {
     refused("{{ . | limit \"1\" | attr \"name\" }}", "wrong kind of argument for limit");
     refused("{{ . | offset 99 | attr \"name\" }}", "offset (99) exceeds the number of interfaces (11)");
     refused("{{ . | math \"address\" \"5\" | attr \"name\" }}", "needs a signed number");
-    refused(&format!("{{{{ {}1 }}}}", "(".repeat(99)), "nested too deeply");
+}
+
+#[test]
+fn a_range_selects_addresses_by_the_fields_of_their_interfaces() {
+    let by_mtu = "{{range $i, $e := GetPrivateInterfaces }}{{if eq $e.MTU 2800 }}{{if $i}} {{end}}\
+        {{attr `address` $e}}{{end}}{{end}}";
+    check(by_mtu, " 10.1.1.5 10.1.1.6 fd00:1::5");
+    check(
+        "{{ range . | limit 2 }}{{ .Name }}={{ .SockAddr }}={{ .SockAddr.NetIP }} {{ end }}",
+        "lo=127.0.0.1/8=127.0.0.1 lo=::1=::1 ",
+    );
+    check("{{ range . }}{{ if .Name | ne `eth0` }}{{ continue }}{{ end }}{{ .Index }}{{ break }}{{ end }}", "3");
+    check("{{ range . | limit 0 }}some{{ else }}{{ len . }}{{ end }}", "11");
+    refused("{{ range . }}{{ .MTU }}{{ end }}", "does not report the MTU of docker0");
+}
+
+#[test]
+fn a_condition_takes_the_first_branch_whose_value_is_not_empty() {
+    check("{{ with GetInterfaceIP `none` }}{{ . }}{{ else with GetInterfaceIP `eth1` }}{{ . }}{{ end }}", "10.2.0.9");
+    check("{{ if 0 }}a{{ else if `` }}b{{ else if false }}c{{ else }}{{ attr `name` . }}{{ end }}", "lo");
+    check("{{ or (GetInterfaceIP `none`) GetPublicIP (index . 99) }}", "9.9.9.9");
+    check("{{ and 1 `a` }}{{ and 0 (index . 99) }}{{ not 0 }}", "a0true");
+}
+
+#[test]
+fn a_variable_lives_until_the_end_of_its_block() {
+    check("{{ $a := 1 }}{{ if true }}{{ $a := 2 }}{{ $a }}{{ end }}{{ $a }}", "21");
+    check("{{ $a := 1 }}{{ range $e := . }}{{ $a = $e.Name }}{{ end }}{{ $a }}", "docker0");
+    check("{{ with $all := GetPublicInterfaces -}}\n {{ len $all }} {{ len $ }}\n {{- end }}", "2 11");
+    refused("{{ with $a := 1 }}{{ end }}{{ $a }}", "undefined variable \"$a\"");
+    refused("{{ $a = 1 }}", "undefined variable \"$a\"");
+}
+
+#[test]
+fn go_functions_compare_cut_and_format() {
+    check("{{ eq 1 2 1 }} {{ lt `a` `b` }} {{ le 2 1 }} {{ gt 2 1 }} {{ ge 010 9 }}", "true true false true false");
+    check("{{ slice (index . 5).Name 0 3 }} {{ slice . 9 | len }}", "eth 2");
+    check("{{ printf `%s:%d %v%%` GetPublicIP 8301 true }} {{ print 1 2 `a` 3 }}", "9.9.9.9:8301 true% 1 2a3");
+    check("{{ attr `hex` . }} {{ attr `octets` . }} {{ attr `uint32` . }}", "7f000001 127 0 0 1 2130706433");
+}
+
+#[test]
+fn a_mistake_in_the_structure_is_named_even_in_a_branch_that_is_not_taken() {
+    for (template, expected) in [
+        ("{{ with GetPrivateIP }}{{ . }}", "{{ with }} is not closed: add {{ end }}"),
+        ("{{ end }}", "unexpected {{ end }}"),
+        ("{{ if 1 }}{{ else }}{{ else }}{{ end }}", "unexpected {{ else }}"),
+        ("{{ range . }}{{ else }}{{ break }}{{ end }}", "unexpected {{ break }}"),
+        ("{{ if 0 }}{{ GetPrivatIP }}{{ end }}", "function \"GetPrivatIP\" not defined"),
+        ("{{ define `a` }}{{ end }}", "{{ define }} is not supported"),
+        ("{{ range GetPrivateIPs }}{{ end }}", "range can't iterate over a string"),
+        ("{{ range . }}{{ . }}{{ end }}", "ends in an interface: add | attr"),
+        ("{{ range . }}{{ .Address }}{{ end }}", "can't evaluate field Address in an interface"),
+        ("{{ eq 1 `1` }}", "eq does not take a number and a string"),
+        ("{{ index . 11 }}", "index out of range, the length is 11"),
+        ("{{ printf `%5d` 1 }}", "printf cannot format a number"),
+    ] {
+        refused(template, expected);
+    }
+}
+
+#[test]
+fn depth_time_and_memory_are_limited() {
+    check(
+        &format!("{}{{{{ 1{} }}}}{}", "{{ if 1 }}".repeat(64), " | not".repeat(127), "{{ end }}".repeat(64)),
+        "false",
+    );
+    check(&format!("{{{{ {}1{} }}}}", "(".repeat(127), ")".repeat(127)), "1");
+    refused(&format!("{{{{ {}1 }}}}", "(".repeat(999)), "more than 256 words");
+    refused(&"{{ if 1 }}".repeat(999), "nests more than 64 blocks");
+    refused(&("{{ range $ }}".repeat(20) + &"{{ end }}".repeat(20)), "produces more than");
+    let doubling = "{{ $a := `a` }}{{ range $ }}{{ range $ }}{{ $a = print $a $a }}{{ end }}{{ end }}";
+    refused(doubling, "produces more than");
+}
+
+/// Draws nested blocks, in which variables are set and read inside and outside of their scopes.
+fn drawn_template() -> impl Strategy<Value = String> {
+    let value = || select(vec!["$", ".", "$a", "$b", "$a.Name", "0", "(len $)", "(limit 0 $)", "(slice `é` 1)"]);
+    let pipeline = move || {
+        let target = select(vec!["", "", "$a :=", "$b :=", "$a =", "$a, $b :=", "$a, $a :=", "$a, $b ="]);
+        (target, value()).prop_map(|(target, value)| format!("{target} {value}"))
+    };
+    let leaf = prop_oneof![8 => pipeline(), 1 => Just("break".to_owned()), 1 => Just("continue".to_owned())];
+    let block = leaf.prop_map(|action| format!("{{{{ {action} }}}}")).prop_recursive(3, 8, 3, move |inner| {
+        let parts = (select(vec!["if", "with", "range"]), pipeline(), inner.clone(), inner.clone(), inner);
+        parts.prop_map(|(word, head, a, b, c)| format!("{{{{ {word} {head} }}}}{a}{b}{{{{ else }}}}{c}{{{{ end }}}}"))
+    });
+    block.prop_map(|block| format!("{{{{ $a := $ }}}}{block}"))
+}
+
+proptest! {
+    #[test]
+    fn a_block_around_a_template_changes_nothing(template in drawn_template()) {
+        let result = |template: &str| expand(template, &host()).map_err(|error| error.to_string());
+        prop_assert_eq!(result(&format!("{{{{ with $c := . }}}}{template}{{{{ end }}}}")), result(&template));
+    }
 }
