@@ -33,6 +33,25 @@ fn launch(address: String, dir: &Path, mut arguments: Vec<String>, more: &[Strin
 
 #[test]
 #[ignore = "needs root"]
+fn a_log_on_a_large_tmpfs_leaves_most_of_a_small_container_to_the_heap() {
+    const CONTAINER_BYTES: u64 = 64 << 20;
+    let dir = scratch();
+    // The agent finds the limit in these files, whichever version of control groups the host has.
+    let groups = SmallDisk::new("/sys/fs/cgroup".into(), 1);
+    std::fs::create_dir(groups.path.join("memory")).expect("a directory");
+    for file in ["memory.max", "memory/memory.limit_in_bytes"] {
+        std::fs::write(groups.path.join(file), CONTAINER_BYTES.to_string()).expect("a file");
+    }
+    let disk = SmallDisk::new(dir.path().join("disk"), 4_096);
+    let agent = lone_server(dir.path(), &disk);
+    assert_eq!(agent.put("/v1/kv/key", "1").body.trim(), "true");
+    let space = rustix::fs::statvfs(&disk.path).expect("its sizes");
+    let used_bytes = (space.f_blocks - space.f_bfree) * space.f_frsize;
+    assert!(used_bytes < CONTAINER_BYTES / 4, "{used_bytes} bytes");
+}
+
+#[test]
+#[ignore = "needs root"]
 fn a_server_on_a_full_disk_answers_reads_and_takes_writes_again_once_there_is_room() {
     let dir = scratch();
     let disk = SmallDisk::new(dir.path().join("disk"), DISK_MIB);

@@ -36,6 +36,22 @@ fn outputs(action: &str, output: &Output) -> (String, String) {
 }
 
 #[test]
+fn a_snapshot_is_shown_from_a_pipe_as_from_a_file_and_refused_if_it_is_cut() {
+    let in_shell = |script: &str| {
+        let words = ["-c", script, env!("CARGO_BIN_EXE_agent"), GENUINE].map(str::to_owned);
+        run(&PathBuf::from("sh"), &words, &[], "")
+    };
+    for action in ["inspect -kvdetails", "decode"] {
+        let of_file = in_shell(&format!(r#""$0" snapshot {action} "$1""#));
+        let of_pipe = in_shell(&format!(r#"cat "$1" | "$0" snapshot {action} /dev/stdin"#));
+        assert_eq!(outputs(action, &of_pipe), outputs(action, &of_file));
+        let cut = in_shell(&format!(r#"head -c 900 "$1" | "$0" snapshot {action} /dev/stdin"#));
+        assert!(String::from_utf8_lossy(&cut.stderr).contains("unexpected EOF"), "{cut:?}");
+        assert_eq!((cut.status.code(), cut.stdout.len()), (Some(1), 0), "{action}");
+    }
+}
+
+#[test]
 fn a_client_restores_and_saves_the_state_of_its_servers() {
     simulate!();
     let dir = scratch();

@@ -21,7 +21,7 @@ use console_ui::widget::capabilities::MarkColors;
 use serde::Deserialize;
 use shared_client::Settings;
 use shared_cluster::mark::Mark;
-use shared_files::input::{SETTINGS_BYTES_MAX, read_file};
+use shared_files::input::{SETTINGS_BYTES_MAX, read_settings};
 use shared_files::memory;
 use shared_text::encoding;
 use toml::Spanned;
@@ -173,7 +173,7 @@ impl Configuration {
     pub fn load(path: Option<&Path>) -> Result<Self> {
         let Some(place) = path.map(Path::to_owned).or_else(default_path) else { return Ok(Self::default()) };
         let is_optional = path.is_none() && !place.is_symlink();
-        let parsed = match read_file(&place, SETTINGS_BYTES_MAX) {
+        let parsed = match read_settings(&place, SETTINGS_BYTES_MAX) {
             Ok(bytes) => Self::from_bytes(&bytes),
             Err(error) if error.kind() == ErrorKind::NotFound && is_optional => return Ok(Self::default()),
             Err(_) if is_optional && is_in_foreign_home(&place) => return Ok(Self::default()),

@@ -52,6 +52,7 @@ pub enum ReadError {
 pub enum OpenError {
     Io(io::Error),
     Empty,
+    Pipe,
     /// A directory without segments.
     NoSegments,
     NotARecording,
@@ -69,6 +70,7 @@ impl fmt::Display for OpenError {
         match self {
             Self::Io(error) => write!(f, "{error}"),
             Self::Empty => f.write_str("the file is empty"),
+            Self::Pipe => f.write_str("this is a pipe, and a recording is read several times: save it to a file"),
             Self::NoSegments => f.write_str("this directory holds no recording"),
             Self::NotARecording => f.write_str("this is no recording of `console record`"),
             Self::Later { format, version } => write!(
@@ -105,6 +107,9 @@ struct Omitted {
 impl Recording {
     /// Opens a directory, or one segment of it.
     pub fn open(path: &Path) -> Result<Self, OpenError> {
+        if shared_files::pipe::is_pipe(path) {
+            return Err(OpenError::Pipe);
+        }
         if !path.is_dir() {
             return Ok(Self { segments: vec![(path.to_owned(), read_header(path)?)] });
         }

@@ -24,6 +24,8 @@ pub enum Error {
     StateRefused(String),
     #[error("read --server-config")]
     ServerConfig(#[source] Box<Error>),
+    #[error("--server-config {0} is a pipe, which the isolated agent cannot read: save it to a file")]
+    ServerConfigPipe(String),
     #[error("the token may not read {0}: give a management token with --token-file or CONSUL_HTTP_TOKEN")]
     Denied(&'static str),
     #[error("the servers have ACLs, and this client has them off: give the address of a server")]

@@ -79,6 +79,9 @@ async fn review_files(sandbox: &Sandbox, paths: &[String], outcome: &mut Outcome
         let fix = "copy each server's directory here, and name it with --server-config";
         outcome.add([Finding::not_checked("the servers' configuration files", "none was given", fix)]);
     }
+    if let Some(pipe) = paths.iter().find(|path| shared_files::pipe::is_pipe(Path::new(path))) {
+        return Err(Error::ServerConfigPipe(pipe.clone()));
+    }
     let (directories, files): (Vec<_>, Vec<_>) = paths.iter().cloned().partition(|path| Path::new(path).is_dir());
     for paths in directories.chunks(1).chain([files.as_slice()]).filter(|paths| !paths.is_empty()) {
         let review = sandbox.ask(Request::ReviewFiles(paths.to_vec())).await;

@@ -43,7 +43,14 @@ fn shell(invocation: &Invocation, agent: Option<&Settings>) -> Command {
 
 /// The values of Consul's environment variables for this agent. All are set or removed, because inherited ones may
 /// belong to another cluster.
-fn connection(agent: Settings, gets_token: bool) -> [(&'static str, Option<OsString>); 11] {
+fn connection(mut agent: Settings, gets_token: bool) -> [(&'static str, Option<OsString>); 11] {
+    // The console has emptied a pipe, so the command gets the token itself.
+    if agent.token_file.as_deref().is_some_and(shared_files::pipe::is_pipe)
+        && let Ok(token) = agent.effective_token()
+    {
+        agent.token = token;
+        agent.token_file = None;
+    }
     let server_name = agent.server_name().map(OsString::from);
     let secret = |value: Option<OsString>| if gets_token { value } else { None };
     [

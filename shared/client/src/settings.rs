@@ -152,7 +152,7 @@ impl Settings {
     }
 
     /// The token to send: from the token file if that has one.
-    pub(super) fn effective_token(&self) -> Result<Option<String>, Error> {
+    pub fn effective_token(&self) -> Result<Option<String>, Error> {
         let Some(path) = &self.token_file else { return Ok(self.token.clone()) };
         let content = read_text(path, SETTINGS_BYTES_MAX).map_err(|e| FileError::Open(OpenError::new(path, e)));
         let content = content.map_err(|cause| Error::File { what: "Error loading token file: ", cause })?;

@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 
 use shared_text::encoding;
 
+use crate::pipe;
+
 /// The size limit of a file of settings: far above a token, a configuration, or the bundle of all public CAs.
 pub const SETTINGS_BYTES_MAX: u64 = 16 << 20;
 /// The most entries of a directory of CA certificates, with those of its subdirectories.
@@ -22,15 +24,20 @@ pub fn read_file(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
     read_stream(file, bytes_max)
 }
 
-/// Reads a text file of at most `bytes_max` bytes, and refuses malformed bytes.
+/// Reads a file that may be read again, such as a token or a configuration. A pipe then has its last contents.
+pub fn read_settings(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
+    if pipe::is_pipe(path) { pipe::read_settings(path, bytes_max) } else { read_file(path, bytes_max) }
+}
+
+/// Reads a text file of settings of at most `bytes_max` bytes, and refuses malformed bytes.
 pub fn read_text(path: &Path, bytes_max: u64) -> io::Result<String> {
-    let bytes = read_file(path, bytes_max)?;
+    let bytes = read_settings(path, bytes_max)?;
     Ok(encoding::decode(&bytes).map_err(io::Error::other)?.into_owned())
 }
 
 /// Reads a file of certificates or keys. Consul: any bytes may stand between the PEM blocks.
 pub fn read_pem(path: &Path, bytes_max: u64) -> io::Result<String> {
-    let bytes = read_file(path, bytes_max)?;
+    let bytes = read_settings(path, bytes_max)?;
     Ok(encoding::decode_lossy(&bytes).text.into_owned())
 }
 
@@ -47,7 +54,7 @@ pub fn read_stream(stream: impl Read, bytes_max: u64) -> io::Result<Vec<u8>> {
 /// because `/etc/ssl/certs` has a Java key store in one. Links to directories are not followed.
 pub fn ca_files(directory: &Path) -> io::Result<Vec<PathBuf>> {
     // Consul: the path may name one file.
-    if directory.is_file() {
+    if pipe::is_file_or_pipe(directory) {
         return Ok(vec![directory.to_owned()]);
     }
     let has_certificate =

@@ -3,10 +3,13 @@
 //! A file has its mode from the start: a reader who opened it before a `chmod` would keep that access.
 //! On Windows, files and directories inherit the permissions of their parent.
 //!
-//! [`input`] reads the files that a user names, and [`memory`] tells whether they fit.
+//! [`input`] reads the files that a user names, [`pipe`] the pipes among them, and [`memory`] tells whether they fit.
 
 pub mod input;
 pub mod memory;
+pub mod pipe;
+#[cfg(unix)]
+pub mod space;
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Write};

@@ -3,7 +3,7 @@
 //! Only Linux tells the limits. Each estimate is a low one, so that a file that fits is not refused.
 
 use std::io::{self, ErrorKind};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 /// The memory that the trees of the parsers take for a number or a short string, as measured.
@@ -25,6 +25,11 @@ pub fn usable_bytes() -> Option<u64> {
 pub fn limit_bytes() -> u64 {
     static LIMIT: LazyLock<Option<u64>> = LazyLock::new(|| limit(&read_text));
     LIMIT.unwrap_or(u64::MAX)
+}
+
+/// The memory that is free or can be reclaimed: the least of the host, this process's control group and its parents.
+pub fn available_bytes() -> Option<u64> {
+    available(&read_text)
 }
 
 /// Fails if work that needs this many bytes cannot fit.
@@ -77,19 +82,44 @@ fn of_host(read: Reader<'_>, label: &str) -> Option<u64> {
     number(read, Path::new("/proc/meminfo"), label)?.checked_mul(1_024)
 }
 
-fn physical(read: Reader<'_>) -> Option<u64> {
-    let groups = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
-    let mut limits = Vec::from_iter(of_host(read, "MemTotal:"));
-    for line in groups.lines() {
-        let (root, file, group) = match line.splitn(3, ':').collect::<Vec<_>>()[..] {
-            [_, "", group] => ("/sys/fs/cgroup", "memory.max", group),
-            [_, "memory", group] => ("/sys/fs/cgroup/memory", "memory.limit_in_bytes", group),
+/// A control group that limits the memory of this process.
+struct Group {
+    limit: u64,
+    /// The path of its `memory.stat`.
+    statistics: PathBuf,
+    /// The labels there of heap and `tmpfs`, which cannot be dropped like cached files.
+    pinned: [&'static str; 2],
+}
+
+fn groups(read: Reader<'_>) -> Vec<Group> {
+    let mut groups = Vec::new();
+    for line in read(Path::new("/proc/self/cgroup")).unwrap_or_default().lines() {
+        let (root, file, pinned, own) = match line.splitn(3, ':').collect::<Vec<_>>()[..] {
+            [_, "", own] => ("/sys/fs/cgroup", "memory.max", ["anon ", "shmem "], own),
+            [_, "memory", own] => {
+                ("/sys/fs/cgroup/memory", "memory.limit_in_bytes", ["total_rss ", "total_shmem "], own)
+            }
             _ => continue,
         };
-        let limit = |group: &Path| number(read, &Path::new(root).join(group).join(file), "");
-        limits.extend(Path::new(group.trim_start_matches('/')).ancestors().filter_map(limit));
+        for name in Path::new(own.trim_start_matches('/')).ancestors() {
+            let directory = Path::new(root).join(name);
+            let limit = number(read, &directory.join(file), "");
+            groups.extend(limit.map(|limit| Group { limit, statistics: directory.join("memory.stat"), pinned }));
+        }
     }
-    limits.into_iter().min()
+    groups
+}
+
+fn available(read: Reader<'_>) -> Option<u64> {
+    let left = |group: &Group| {
+        let pinned = group.pinned.iter().filter_map(|label| number(read, &group.statistics, label));
+        group.limit.saturating_sub(pinned.sum())
+    };
+    groups(read).iter().map(left).chain(of_host(read, "MemAvailable:")).min()
+}
+
+fn physical(read: Reader<'_>) -> Option<u64> {
+    groups(read).iter().map(|group| group.limit).chain(of_host(read, "MemTotal:")).min()
 }
 
 /// The lower of `ulimit -v` and `ulimit -d`.
@@ -115,6 +145,25 @@ mod tests {
 
     fn reader(files: &[(&str, &str)]) -> impl Fn(&Path) -> Option<String> {
         move |path| files.iter().find(|(name, _)| Path::new(name) == path).map(|it| it.1.to_owned())
+    }
+
+    #[test]
+    fn heap_and_tmpfs_of_a_control_group_are_not_available_but_its_cached_files_are() {
+        let host = ("/proc/meminfo", "MemAvailable: 4 kB\n");
+        let second_version = [
+            ("/proc/self/cgroup", "0::/\n"),
+            ("/sys/fs/cgroup/memory.max", "1000\n"),
+            ("/sys/fs/cgroup/memory.stat", "anon_thp 1\nanon 100\nfile 900\nshmem 200\n"),
+        ];
+        let first_version = [
+            ("/proc/self/cgroup", "4:memory:/a\n"),
+            ("/sys/fs/cgroup/memory/memory.limit_in_bytes", "1000\n"),
+            ("/sys/fs/cgroup/memory/memory.stat", "rss 1\ntotal_cache 900\ntotal_rss 100\ntotal_shmem 200\n"),
+        ];
+        assert_eq!(available(&reader(&[host])), Some(4_096));
+        for group in [second_version, first_version] {
+            assert_eq!(available(&reader(&[&[host], &group[..]].concat())), Some(700));
+        }
     }
 
     #[test]

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use agent_archive::Contents;
 use agent_runtime::atomic_file;
-use agent_state_file::StateError;
+use agent_state_file::Record;
 use serde_json::Value;
 use shared_api::query;
 use shared_api::snapshot::KeptState;
@@ -100,15 +100,14 @@ pub(super) fn open(path: &Path) -> Result<File, Output> {
         .map_err(|error| Output::failure(format!("Error opening snapshot file: {}", OpenError::new(path, error))))
 }
 
-pub(super) fn verify(file: File) -> Result<(Metadata, Contents), Output> {
-    let read = shared_snapshot::read(BufReader::new(file), u64::MAX >> 1, convert);
+/// Verifies an archive as a restore would, in one pass. Calls `visit` with each record, the name of its type and its size.
+pub(super) fn verify(
+    archive: &mut dyn Read,
+    visit: &mut dyn FnMut(&Record, String, usize),
+) -> Result<(Metadata, Contents), Output> {
+    let read =
+        shared_snapshot::read(BufReader::new(archive), u64::MAX >> 1, |state| agent_archive::survey(state, visit));
     read.map_err(|error| Output::failure(format!("Error verifying snapshot: {error}")))
-}
-
-/// Converts the state in a snapshot as a restore would, but discards the converted records and returns only their
-/// summary.
-pub(super) fn convert(state: &mut dyn Read) -> Result<Contents, StateError> {
-    agent_archive::convert(state, &Contents::default(), |_| Ok(()))
 }
 
 async fn restore(call: &Call) -> Result<Output, Output> {
@@ -223,7 +222,7 @@ impl Unverified {
             file.write_all(&chunk).map_err(error)?;
         }
         file.sync_all().map_err(error)?;
-        verify(open(&self.path)?)
+        verify(&mut open(&self.path)?, &mut |_, _, _| {})
     }
 
     fn rename(self, path: &Path) -> Result<(), Output> {

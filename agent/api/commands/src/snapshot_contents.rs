@@ -9,11 +9,12 @@ use agent_state_file::{Record, StateError, StateReader};
 use serde::Serialize;
 use serde_json::json;
 use shared_files::input::{SETTINGS_BYTES_MAX, read_text};
+use shared_files::pipe::Rereadable;
 use shared_go::flags::{Flag, Kind};
 use shared_go::os::OpenError;
 use shared_snapshot::Metadata;
 
-use super::snapshot::{convert, file_argument, open, verify};
+use super::snapshot::{file_argument, open, verify};
 use super::{Call, Command, Output, Target, format, print, table};
 
 pub(super) const DECODE: Command = Command {
@@ -53,32 +54,36 @@ fn unreadable(error: impl std::fmt::Display) -> Output {
     Output::failure(format!("Error reading snapshot: {error}"))
 }
 
-fn describe(path: &Path) -> Result<(Metadata, Contents), Output> {
-    let file = open(path)?;
+/// Verifies the contents of the file at `path`. Calls `visit` with each record, the name of its type and its size.
+fn describe(
+    path: &Path,
+    input: &mut dyn Read,
+    visit: &mut dyn FnMut(&Record, String, usize),
+) -> Result<(Metadata, Contents), Output> {
     if !is_bare_state(path) {
-        return verify(file);
+        return verify(input, visit);
     }
     let beside = path.with_file_name("meta.json");
     let text = read_text(&beside, SETTINGS_BYTES_MAX).map_err(|cause| unreadable(OpenError::new(&beside, cause)))?;
     let meta: Metadata =
         serde_json::from_str(&text).map_err(|error| unreadable(format!("{}: {error}", beside.display())))?;
-    let contents = convert(&mut BufReader::new(file)).map_err(unreadable)?;
+    let contents = agent_archive::survey(input, visit).map_err(unreadable)?;
     if contents.size != meta.size {
         return Err(unreadable(format!("state.bin has {} bytes, and meta.json says {}", contents.size, meta.size)));
     }
     Ok((meta, contents))
 }
 
-/// Calls `visit` with each record, the name of its type and its size.
-fn read_records(path: &Path, mut visit: impl FnMut(Record, String, usize)) -> Result<(), Output> {
+/// Calls `visit` with each record and the name of its type.
+fn read_records(path: &Path, input: impl Read, mut visit: impl FnMut(Record, String)) -> Result<(), Output> {
     let mut read_state = |input: &mut dyn Read| {
         let mut reader = StateReader::new(input)?;
         while let Some(record) = reader.next_record()? {
-            visit(record, reader.type_name(), 1 + reader.value().len());
+            visit(record, reader.type_name());
         }
         Ok::<_, StateError>(())
     };
-    let mut file = BufReader::new(open(path)?);
+    let mut file = BufReader::new(input);
     if is_bare_state(path) {
         return read_state(&mut file).map_err(unreadable);
     }
@@ -87,9 +92,11 @@ fn read_records(path: &Path, mut visit: impl FnMut(Record, String, usize)) -> Re
 
 fn decode(call: &Call) -> Result<Output, Output> {
     let path = file_argument(call)?;
-    let (meta, _) = describe(path)?;
+    // Nothing is printed before the whole file is verified.
+    let mut input = Rereadable::new(open(path)?);
+    let (meta, _) = describe(path, &mut input, &mut |_, _, _| {})?;
     let mut printed = print(format!("{}\n", json!({"Type": "SnapshotHeader", "Data": meta})).as_bytes());
-    read_records(path, |record, name, _| {
+    read_records(path, input.reread().map_err(unreadable)?, |record, name| {
         if printed.is_ok() {
             printed = print(format!("{}\n", json!({"Type": name, "Data": agent_archive::to_json(record)})).as_bytes());
         }
@@ -139,10 +146,9 @@ fn inspect(call: &Call) -> Result<Output, Output> {
     let depth = usize::try_from(flags.given_int("kvdepth").unwrap_or(2)).ok().filter(|depth| *depth > 0);
     let depth = depth.ok_or_else(|| Output::failure("-kvdepth must be at least 1"))?;
     let has_keys = flags.is_on("kvdetails") || flags.is_given("kvdepth") || flags.is_given("kvfilter");
-    let (meta, contents) = describe(path)?;
     let mut types = Tally::default();
     let mut folders = Tally::default();
-    read_records(path, |record, name, bytes| {
+    let (meta, contents) = describe(path, &mut open(path)?, &mut |record, name, bytes| {
         types.add(name, bytes);
         if let Some(key) = record.key().filter(|key| has_keys && key.starts_with(flags.text("kvfilter"))) {
             folders.add(key.split('/').take(depth).collect::<Vec<_>>().join("/"), bytes);

@@ -42,7 +42,7 @@ pub enum LoadError {
 pub enum FileError {
     #[error(transparent)]
     Open(#[from] OpenError),
-    #[error("{0}: not a file with certificates")]
+    #[error("{0}: not a file with certificates: give a regular file of at most 4 MiB, not a pipe or a directory")]
     SpecialOrTooLarge(PathBuf),
     #[error("{path}: no certificate in this file: {found}")]
     NoCertificate { path: PathBuf, found: Content },

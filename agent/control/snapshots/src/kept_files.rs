@@ -99,8 +99,7 @@ fn remove(data_dir: &Path, is_outdated: impl Fn(WallTime) -> bool) {
 /// The bytes that the file may take. It leaves room for two more Raft snapshots of the restored state, and half of the
 /// rest for the log.
 fn room(data_dir: &Path, restored: &Store) -> u64 {
-    let Ok(disk) = rustix::fs::statvfs(data_dir) else { return u64::MAX };
-    let free_bytes = disk.f_bavail.saturating_mul(disk.f_frsize);
+    let Some(free_bytes) = shared_files::space::free_bytes(data_dir) else { return u64::MAX };
     free_bytes.saturating_sub(2 * restored.weight() as u64) / 2
 }
 

@@ -2,10 +2,10 @@
 //!
 //! `load` parses the texts.
 
-use std::io::{ErrorKind, Read};
+use std::io::ErrorKind;
 use std::path::Path;
 
-use shared_files::memory;
+use shared_files::{input, memory, pipe};
 use shared_go::os;
 use shared_text::encoding;
 
@@ -101,11 +101,22 @@ fn format_of_target(path: &Path) -> Option<Format> {
     format_of_name(&std::fs::canonicalize(path).unwrap_or_else(|_| path.into()))
 }
 
+/// Returns the format of a pipe, whose name has no extension. HCL cannot begin with a brace.
+fn format_of_contents(bytes: &[u8]) -> Format {
+    if encoding::decode_lossy(bytes).text.trim_start().starts_with('{') { Format::Json } else { Format::Hcl }
+}
+
 /// Reads a file that was named explicitly. An unknown extension is an error and not a reason to skip it, since the file
 /// may be the one that turns ACLs on.
 fn read_named(path: &Path, format: Option<Format>, files: &mut Files) {
     match format.or_else(|| format_of_name(path)).or_else(|| format_of_target(path)) {
         Some(format) => read_file(path, format, files),
+        None if pipe::is_pipe(path) => match read_bytes(path) {
+            // The writer has probably failed, and its settings may be those that turn ACLs on.
+            Ok(bytes) if bytes.is_empty() => refuse(path, &ReadError::EmptyPipe, files),
+            Ok(bytes) => add_document(path, &bytes, format_of_contents(&bytes), files),
+            Err(error) => refuse(path, &error, files),
+        },
         None => files.errors.push(format!("file {} has unknown extension; {WANTED}", path.display())),
     }
 }
@@ -120,22 +131,32 @@ fn read_entry(path: &Path, format: Option<Format>, files: &mut Files) {
 }
 
 fn read_file(path: &Path, format: Format, files: &mut Files) {
+    match read_bytes(path) {
+        Ok(bytes) => add_document(path, &bytes, format, files),
+        Err(error) => refuse(path, &error, files),
+    }
+}
+
+fn refuse(path: &Path, error: &ReadError, files: &mut Files) {
+    files.errors.push(format!("config: failed to read {}: {error}", path.display()));
+}
+
+fn add_document(path: &Path, bytes: &[u8], format: Format, files: &mut Files) {
     let name = path.display().to_string();
-    match read_text(path, format) {
+    match decode(bytes, format) {
         Ok((text, malformed)) => {
             files
                 .repaired
                 .extend(malformed.map(|error| format!("{name} is read with U+FFFD for invalid bytes: {error}")));
             files.documents.push(Document { name, format, text });
         }
-        Err(error) => files.errors.push(format!("config: failed to read {name}: {error}")),
+        Err(error) => refuse(path, &error, files),
     }
 }
 
 /// Returns the text, and the error of malformed bytes that were replaced. Consul: they are accepted only in JSON.
-fn read_text(path: &Path, format: Format) -> Result<(String, Option<encoding::Error>), ReadError> {
-    let bytes = read_bytes(path)?;
-    let encoding::Lossy { text, error } = encoding::decode_lossy(&bytes);
+fn decode(bytes: &[u8], format: Format) -> Result<(String, Option<encoding::Error>), ReadError> {
+    let encoding::Lossy { text, error } = encoding::decode_lossy(bytes);
     if let Some(error) = error.filter(|_| format != Format::Json) {
         return Err(ReadError::Encoding(error));
     }
@@ -149,8 +170,8 @@ enum ReadError {
     Io(std::io::Error),
     #[error("file has {size} bytes, limit is {FILE_BYTES_MAX}")]
     TooLarge { size: u64 },
-    #[error("file has more than {FILE_BYTES_MAX} bytes")]
-    PipeTooLong,
+    #[error("the pipe is empty: check the command that writes to it")]
+    EmptyPipe,
     #[error(transparent)]
     Memory(std::io::Error),
     #[error(transparent)]
@@ -162,13 +183,7 @@ fn read_bytes(path: &Path) -> Result<Vec<u8>, ReadError> {
     if size > FILE_BYTES_MAX {
         return Err(ReadError::TooLarge { size });
     }
-    // A named pipe reports no size: read it up to the limit.
-    let mut bytes = Vec::new();
-    let read = std::fs::File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
-    if read.map_err(ReadError::Io)? as u64 > FILE_BYTES_MAX {
-        return Err(ReadError::PipeTooLong);
-    }
-    Ok(bytes)
+    input::read_settings(path, FILE_BYTES_MAX).map_err(ReadError::Io)
 }
 
 pub(super) fn is_other_than_directory(path: &Path) -> bool {
@@ -228,6 +243,25 @@ mod tests {
             assert_eq!(messages.len(), message_count, "{name}");
             assert!(messages.iter().all(|it| it.contains(name) && it.ends_with("save it as UTF-8")), "{messages:?}");
         }
+    }
+
+    #[test]
+    fn a_pipe_has_the_format_of_its_contents_also_at_a_reload() {
+        use std::io::Write;
+        use std::os::fd::AsRawFd;
+
+        let pipes = [(" {\"a\": 1}", Format::Json), ("a = {}", Format::Hcl)].map(|(text, format)| {
+            let (reader, mut writer) = std::io::pipe().expect("a pipe");
+            writer.write_all(text.as_bytes()).expect("written");
+            (reader, text, format)
+        });
+        for (reader, text, format) in pipes.iter().chain(&pipes) {
+            let files = read(&[format!("/dev/fd/{}", reader.as_raw_fd())], None);
+            assert_eq!(files.documents.first().map(|it| (&*it.text, it.format)), Some((*text, *format)), "{files:?}");
+        }
+        let empty = std::io::pipe().expect("a pipe").0;
+        let errors = read(&[format!("/dev/fd/{}", empty.as_raw_fd())], None).errors;
+        assert!(errors.concat().contains("the pipe is empty"), "{errors:?}");
     }
 
     #[test]

@@ -95,7 +95,9 @@ fn open_with_fingerprint(path: &Path) -> Result<(File, String), Error> {
     let unreadable = |source| Error::ReadArchive { file: path.to_owned(), source };
     // Only a regular file will do: a pipe would block, and cannot be read twice.
     if !path.metadata().map_err(unreadable)?.is_file() {
-        return Err(unreadable(io::Error::other("not a regular file")));
+        return Err(unreadable(io::Error::other(
+            "not a regular file: it is read twice, so save a pipe to a file first",
+        )));
     }
     let mut file = File::open(path).map_err(unreadable)?;
     let mut hasher = IoWrapper(Sha256::new());

@@ -90,16 +90,36 @@ impl Unused {
 /// Reads the `state.bin` of an archive, and calls `send` with each piece of the restore, in order. In the second run,
 /// `known` must be the contents that the first run returned.
 pub fn convert(
-    input: impl Read,
+    mut input: impl Read,
     known: &Contents,
     mut send: impl FnMut(Bytes) -> Result<(), StateError>,
 ) -> Result<Contents, StateError> {
+    import(&mut input, known, &mut send, &mut |_, _| {})
+}
+
+/// Reads the `state.bin` of an archive as a restore would, but discards the pieces. Calls `visit` with each record, the
+/// name of its type and its size.
+pub fn survey(input: &mut dyn Read, visit: &mut dyn FnMut(&Record, String, usize)) -> Result<Contents, StateError> {
+    import(input, &Contents::default(), &mut |_| Ok(()), &mut |record, reader| {
+        visit(record, reader.type_name(), 1 + reader.value().len());
+    })
+}
+
+type Visitor<'a> = dyn FnMut(&Record, &StateReader<&mut dyn Read>) + 'a;
+
+fn import(
+    input: &mut dyn Read,
+    known: &Contents,
+    send: &mut dyn FnMut(Bytes) -> Result<(), StateError>,
+    visit: &mut Visitor<'_>,
+) -> Result<Contents, StateError> {
     let mut input = Counted { input, length: 0 };
-    let mut reader = StateReader::new(&mut input)?;
+    let mut reader = StateReader::<&mut dyn Read>::new(&mut input)?;
     let contents = Contents { last_index: reader.last_index(), ..Contents::default() };
     let mut import =
         Import { known, contents, nodes: HashSet::new(), members: HashSet::new(), pieces: PieceWriter::default() };
     while let Some(record) = reader.next_record()? {
+        visit(&record, &reader);
         import.add(record, reader.value()).map_err(|refusal| reader.error(RecordError::Invalid(refusal.into())))?;
         if import.pieces.length() > PIECE_BYTES {
             send(import.pieces.take())?;

@@ -18,5 +18,5 @@ mod tests;
 pub use self::access_control::adoption;
 pub use self::ca::restored_authority;
 pub use self::export::Export;
-pub use self::import::{Contents, Unused, convert};
+pub use self::import::{Contents, Unused, convert, survey};
 pub use self::json::to_json;

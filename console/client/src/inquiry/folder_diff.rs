@@ -30,7 +30,7 @@ impl<'a> Side<'a> {
         let mut known: Vec<Self> = datacenters.iter().map(|name| Self::Datacenter(name)).collect();
         known.extend(contexts.iter().map(|(name, settings)| Self::Context(name, settings)));
         let path = typed.strip_prefix("file:").unwrap_or(typed);
-        known.extend(Path::new(path).is_file().then_some(Self::File(path)));
+        known.extend(shared_files::pipe::is_file_or_pipe(Path::new(path)).then_some(Self::File(path)));
         let named: Vec<Self> =
             known.iter().copied().filter(|it| it.name() == typed || it.qualified() == typed).collect();
         match named[..] {

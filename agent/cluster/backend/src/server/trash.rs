@@ -58,10 +58,9 @@ impl LocalServer {
 
 impl Host {
     fn measure(data_dir: Option<&Path>) -> Self {
-        let disk = data_dir.and_then(|dir| rustix::fs::statvfs(dir).ok()).filter(|disk| disk.f_blocks > 0);
         Self {
             memory_bytes: shared_files::memory::usable_bytes().unwrap_or(MEMORY_BYTES_FALLBACK),
-            free_disk_bytes: disk.map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize)),
+            free_disk_bytes: data_dir.and_then(shared_files::space::free_bytes).unwrap_or(u64::MAX),
         }
     }
 }

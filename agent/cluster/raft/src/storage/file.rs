@@ -142,8 +142,7 @@ impl Disk for RealDisk {
     }
 
     fn free_bytes(&self) -> Option<u64> {
-        let disk = rustix::fs::statvfs(&self.dir).ok()?;
-        (disk.f_blocks > 0).then(|| disk.f_bavail.saturating_mul(disk.f_frsize))
+        shared_files::space::free_bytes(&self.dir)
     }
 }
 

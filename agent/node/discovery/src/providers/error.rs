@@ -34,8 +34,6 @@ pub(super) enum Error {
 
     #[error("read {}", .path.display())]
     ReadFile { path: PathBuf, source: io::Error },
-    #[error("{} is longer than {bytes_max} bytes", .path.display())]
-    FileTooLong { path: PathBuf, bytes_max: u64 },
     /// A file has invalid contents. The source is the error of its format: its encoding, a list of addresses, a key or
     /// a kubeconfig.
     #[error("{}", .path.display())]

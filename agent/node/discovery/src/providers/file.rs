@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use tokio::io::AsyncReadExt;
+use shared_files::input::read_settings;
 
 use super::context::Context;
 use super::error::Error;
@@ -31,14 +31,9 @@ pub(super) async fn read(path: impl AsRef<Path>) -> Result<String, Error> {
 }
 
 pub(super) async fn read_bytes(path: &Path) -> Result<Vec<u8>, Error> {
-    let failed = |source| Error::ReadFile { path: path.to_owned(), source };
-    let mut bytes = Vec::new();
-    let file = tokio::fs::File::open(path).await.map_err(failed)?;
-    file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).await.map_err(failed)?;
-    if bytes.len() as u64 > FILE_BYTES_MAX {
-        return Err(Error::FileTooLong { path: path.to_owned(), bytes_max: FILE_BYTES_MAX });
-    }
-    Ok(bytes)
+    let owned = path.to_owned();
+    let read = tokio::task::spawn_blocking(move || read_settings(&owned, FILE_BYTES_MAX)).await;
+    read.map_err(std::io::Error::from).flatten().map_err(|source| Error::ReadFile { path: path.to_owned(), source })
 }
 
 /// Reads one address per line, with comments after `#`, or a JSON list of strings.

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use roxmltree::Document;
 use serde_json::Value;
+use shared_files::pipe::is_file_or_pipe;
 
 use crate::providers::context::Context;
 use crate::providers::error::Error;
@@ -86,7 +87,7 @@ async fn shared_file(context: &Context<'_>) -> Result<Option<Credentials>, Error
     for (variable, default) in [("AWS_SHARED_CREDENTIALS_FILE", ".aws/credentials"), ("AWS_CONFIG_FILE", ".aws/config")]
     {
         let path = context.variable(variable).map(PathBuf::from).or_else(|| context.in_home(default));
-        if let Some(path) = path.filter(|path| path.is_file())
+        if let Some(path) = path.filter(|path| is_file_or_pipe(path))
             && let Some(found) = parse_file(&file::read(path).await?, profile)
         {
             return Ok(Some(found));
@@ -99,7 +100,7 @@ async fn shared_file(context: &Context<'_>) -> Result<Option<Credentials>, Error
 pub(super) async fn profile_region(context: &Context<'_>) -> Result<Option<String>, Error> {
     let profile = context.variable("AWS_PROFILE").unwrap_or("default");
     let path = context.variable("AWS_CONFIG_FILE").map(PathBuf::from).or_else(|| context.in_home(".aws/config"));
-    let Some(path) = path.filter(|path| path.is_file()) else { return Ok(None) };
+    let Some(path) = path.filter(|path| is_file_or_pipe(path)) else { return Ok(None) };
     Ok(setting(&file::read(path).await?, profile, "region"))
 }
 

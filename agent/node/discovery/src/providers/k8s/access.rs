@@ -8,6 +8,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
+use shared_files::pipe::is_file_or_pipe;
 use shared_go::addr;
 use tokio::io::AsyncReadExt;
 use tokio::process::Command;
@@ -36,7 +37,8 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Access, Error> {
         return from_file(Path::new(path)).await;
     }
     // Only the first listed file that exists is read, whereas `kubectl` merges them.
-    let listed = context.get("kubeconfig").unwrap_or_default().split(':').map(Path::new).find(|path| path.is_file());
+    let listed =
+        context.get("kubeconfig").unwrap_or_default().split(':').map(Path::new).find(|path| is_file_or_pipe(path));
     let default = context.in_home(".kube/config").filter(|path| path.is_file());
     match listed.or(default.as_deref()) {
         Some(path) => from_file(path).await,
