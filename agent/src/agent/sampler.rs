@@ -86,7 +86,7 @@ fn examine_data_dir(path: &Path, is_server: bool) -> Option<(Kind, String)> {
     };
     let bytes = Room {
         used: disk.f_blocks.saturating_sub(disk.f_bfree).saturating_mul(disk.f_frsize),
-        free: disk.f_bavail.saturating_mul(disk.f_frsize),
+        free: shared_files::space::free_bytes(path).unwrap_or(0),
     };
     let inodes = Room { used: disk.f_files.saturating_sub(disk.f_ffree), free: disk.f_favail };
     let measured = judge_room(bytes, inodes, is_server);

@@ -5,13 +5,16 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Cursor, Read, Seek};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::input::read_stream;
 use crate::memory;
 
-/// The last contents of each pipe of settings that this process has read.
-static SETTINGS: Mutex<BTreeMap<PathBuf, Vec<u8>>> = Mutex::new(BTreeMap::new());
+/// The last contents of a pipe; `None` before its first read.
+type Contents = Arc<Mutex<Option<Vec<u8>>>>;
+
+/// The pipes of settings. Like its descriptors, they belong to the process.
+static SETTINGS: Mutex<BTreeMap<PathBuf, Contents>> = Mutex::new(BTreeMap::new());
 
 #[cfg(unix)]
 pub fn is_pipe(path: &Path) -> bool {
@@ -31,11 +34,12 @@ pub fn is_file_or_pipe(path: &Path) -> bool {
 /// Reads a pipe of settings. Only the first read waits for a writer. A later one returns the last contents, unless a
 /// writer has new ones, so that a token or a configuration does not turn into an empty one.
 pub(crate) fn read_settings(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
-    // The lock is held while reading, or two threads would each get a part.
-    let mut settings = SETTINGS.lock().unwrap_or_else(PoisonError::into_inner);
-    let pipe = if settings.contains_key(path) { open_without_writer(path) } else { File::open(path) };
+    let contents = SETTINGS.lock().unwrap_or_else(PoisonError::into_inner).entry(path.to_owned()).or_default().clone();
+    // The pipe's own lock is held while reading, or two threads would each get a part.
+    let mut last = contents.lock().unwrap_or_else(PoisonError::into_inner);
+    let pipe = if last.is_some() { open_without_writer(path) } else { File::open(path) };
     let bytes = read_stream(pipe?, bytes_max)?;
-    let last = settings.entry(path.to_owned()).or_default();
+    let last = last.get_or_insert_default();
     if !bytes.is_empty() {
         *last = bytes;
     }

@@ -112,8 +112,6 @@ fn read_named(path: &Path, format: Option<Format>, files: &mut Files) {
     match format.or_else(|| format_of_name(path)).or_else(|| format_of_target(path)) {
         Some(format) => read_file(path, format, files),
         None if pipe::is_pipe(path) => match read_bytes(path) {
-            // The writer has probably failed, and its settings may be those that turn ACLs on.
-            Ok(bytes) if bytes.is_empty() => refuse(path, &ReadError::EmptyPipe, files),
             Ok(bytes) => add_document(path, &bytes, format_of_contents(&bytes), files),
             Err(error) => refuse(path, &error, files),
         },
@@ -183,7 +181,9 @@ fn read_bytes(path: &Path) -> Result<Vec<u8>, ReadError> {
     if size > FILE_BYTES_MAX {
         return Err(ReadError::TooLarge { size });
     }
-    input::read_settings(path, FILE_BYTES_MAX).map_err(ReadError::Io)
+    let bytes = input::read_settings(path, FILE_BYTES_MAX).map_err(ReadError::Io)?;
+    // The writer has probably failed, and its settings may be those that turn ACLs on.
+    if bytes.is_empty() && pipe::is_pipe(path) { Err(ReadError::EmptyPipe) } else { Ok(bytes) }
 }
 
 pub(super) fn is_other_than_directory(path: &Path) -> bool {
@@ -260,8 +260,10 @@ mod tests {
             assert_eq!(files.documents.first().map(|it| (&*it.text, it.format)), Some((*text, *format)), "{files:?}");
         }
         let empty = std::io::pipe().expect("a pipe").0;
-        let errors = read(&[format!("/dev/fd/{}", empty.as_raw_fd())], None).errors;
-        assert!(errors.concat().contains("the pipe is empty"), "{errors:?}");
+        for format in [None, Some(Format::Hcl)] {
+            let errors = read(&[format!("/dev/fd/{}", empty.as_raw_fd())], format).errors;
+            assert!(errors.concat().contains("the pipe is empty"), "{errors:?}");
+        }
     }
 
     #[test]

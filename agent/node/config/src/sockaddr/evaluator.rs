@@ -50,7 +50,7 @@ impl<'a> Evaluator<'a> {
     fn node(&mut self, node: &'a Node, dot: &Value) -> Result<Flow, TemplateError> {
         match node {
             Node::Text(text) => {
-                self.charge(text.len())?;
+                self.charge(1 + text.len())?;
                 self.output += text;
             }
             Node::Action(pipeline) => {

@@ -1,6 +1,7 @@
 //! The functions of go-sockaddr: their arguments and their results.
 
 use super::error::{FunctionError, TemplateError};
+use super::evaluator::WORK_MAX;
 use super::interfaces::{self, attribute, matcher, sort};
 use super::value::Value;
 use crate::{Host, Interface};
@@ -97,6 +98,9 @@ fn transform(name: &str, arguments: Arguments) -> Result<Value, TemplateError> {
             attribute(&one, &attr).map(Text).map_err(failed)
         }
         ("join", (Some(Text(attr)), Some(Text(separator)), Some(Interfaces(list)))) => {
+            if separator.len().saturating_mul(list.len()) > WORK_MAX {
+                return Err(TemplateError::TooMuchWork);
+            }
             let values: Result<Vec<_>, _> = list.iter().map(|one| attribute(one, &attr)).collect();
             Ok(Text(values.map_err(failed)?.join(&separator)))
         }

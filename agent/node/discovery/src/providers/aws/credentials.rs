@@ -86,8 +86,7 @@ async fn shared_file(context: &Context<'_>) -> Result<Option<Credentials>, Error
     let profile = context.variable("AWS_PROFILE").unwrap_or("default");
     for (variable, default) in [("AWS_SHARED_CREDENTIALS_FILE", ".aws/credentials"), ("AWS_CONFIG_FILE", ".aws/config")]
     {
-        let path = context.variable(variable).map(PathBuf::from).or_else(|| context.in_home(default));
-        if let Some(path) = path.filter(|path| is_file_or_pipe(path))
+        if let Some(path) = find_file(context, variable, default)
             && let Some(found) = parse_file(&file::read(path).await?, profile)
         {
             return Ok(Some(found));
@@ -99,9 +98,17 @@ async fn shared_file(context: &Context<'_>) -> Result<Option<Credentials>, Error
 /// Reads the profile's region from the AWS configuration file.
 pub(super) async fn profile_region(context: &Context<'_>) -> Result<Option<String>, Error> {
     let profile = context.variable("AWS_PROFILE").unwrap_or("default");
-    let path = context.variable("AWS_CONFIG_FILE").map(PathBuf::from).or_else(|| context.in_home(".aws/config"));
-    let Some(path) = path.filter(|path| is_file_or_pipe(path)) else { return Ok(None) };
+    let Some(path) = find_file(context, "AWS_CONFIG_FILE", ".aws/config") else { return Ok(None) };
     Ok(setting(&file::read(path).await?, profile, "region"))
+}
+
+/// Returns the file that the variable names, or else the default one. Only a named one may be a pipe, whose read can wait
+/// for ever.
+fn find_file(context: &Context<'_>, variable: &str, default: &str) -> Option<PathBuf> {
+    match context.variable(variable) {
+        Some(named) => Some(PathBuf::from(named)).filter(|path| is_file_or_pipe(path)),
+        None => context.in_home(default).filter(|path| path.is_file()),
+    }
 }
 
 fn parse_file(text: &str, profile: &str) -> Option<Credentials> {
