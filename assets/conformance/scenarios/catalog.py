@@ -96,6 +96,7 @@ http("n1", "GET /v1/health/state/passing", status=200, unordered=True)
 http("n1", "GET /v1/health/state/critical", status=200)
 http("n1", "GET /v1/health/state/any", status=200, unordered=True)
 http("n1", "GET /v1/health/state/nope")
+http("n1", "GET /v1/health/state/ANY", status=200)
 http("n1", "GET /v1/health/connect/redis", status=200)
 
 section("DNS sees the same")

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use serde::de::IgnoredAny;
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Map, Value};
 use shared_go::json::is_blank;
 
@@ -79,15 +79,18 @@ fn kept_fields<'de, D: Deserializer<'de>>(input: D) -> Result<BTreeMap<String, V
     Ok(fields.filter_map(kept).collect())
 }
 
+/// Writes an empty list as Go writes a nil slice.
+fn empty_as_null<S: Serializer>(ports: &[NamedPort], out: S) -> Result<S::Ok, S::Error> {
+    (!ports.is_empty()).then_some(ports).serialize(out)
+}
+
 fn lacks_ai(unknown: &BTreeMap<String, Value>) -> bool {
     !unknown.contains_key(AI_FIELD)
 }
 
 /// The one unknown field whose name in a joined row is known.
 mod only_ai {
-    use serde::Serializer;
-
-    use super::{AI_FIELD, BTreeMap, Deserialize, Deserializer, Serialize, Value};
+    use super::{AI_FIELD, BTreeMap, Deserialize, Deserializer, Serialize, Serializer, Value};
 
     pub(super) fn serialize<S: Serializer>(unknown: &BTreeMap<String, Value>, out: S) -> Result<S::Ok, S::Error> {
         unknown.get(AI_FIELD).serialize(out)
@@ -110,7 +113,7 @@ service_options! {
     /// Several named ports, which a service can have instead of its single `Port`.
     #[serde(skip_serializing_if = "is_default", deserialize_with = "null_as_default")]
     ports: Vec<NamedPort> = "Ports",
-        #[serde(skip_serializing_if = "is_default", deserialize_with = "null_as_default")] "ServicePorts";
+        #[serde(serialize_with = "empty_as_null", deserialize_with = "null_as_default")] "ServicePorts";
     #[serde(skip_serializing_if = "is_default")]
     socket_path: String = "SocketPath", "ServiceSocketPath";
     #[serde(skip_serializing_if = "is_default")]

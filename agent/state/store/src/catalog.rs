@@ -12,7 +12,8 @@ use shared_api::changes::{Action, Kind, Object};
 use super::address_index::AddressIndex;
 use super::changes::{Changes, Topic, difference};
 use super::command::{
-    CheckFields, CheckStatus, Deregistration, NodeFields, REDEFINITION_FORMAT, Registration, ServiceFields,
+    CheckFields, CheckStatus, Deregistration, LISTED_STATE_FORMAT, NodeFields, REDEFINITION_FORMAT, Registration,
+    ServiceFields,
 };
 use super::coordinates::Coordinates;
 use super::log_position::LogPosition;
@@ -450,7 +451,8 @@ impl WriteTxn<'_> {
     }
 
     fn touch_check(&mut self, node: &Name, check: &Check) {
-        let status = check.fields.status;
+        let listed = check.fields.listed_state().filter(|_| self.format >= LISTED_STATE_FORMAT);
+        let status = listed.unwrap_or(check.fields.status);
         self.catalog.indexes.catalog = self.index;
         self.catalog.indexes.checks = self.index;
         *self.catalog.indexes.state(status) = self.index;

@@ -109,7 +109,7 @@ impl Store {
     /// The checks in this state, or in any state for `None`, on the nodes that have this metadata.
     pub fn checks_in_state(&self, state: Option<CheckStatus>, meta: &NodeMeta) -> Vec<Arc<Check>> {
         let checks = self.catalog.nodes.values().filter(|row| row.has_meta(meta)).flat_map(|row| row.checks.values());
-        checks.filter(|check| state.is_none_or(|state| check.fields.status_text() == state.as_str())).cloned().collect()
+        checks.filter(|check| state.is_none() || check.fields.listed_state() == state).cloned().collect()
     }
 }
 

@@ -50,12 +50,12 @@ pub(crate) async fn checks_in_state(_: &Context, mut incoming: Incoming) -> Answ
         state: String,
     }
     let Args { state: name } = incoming.take_arguments()?;
-    let state = CheckStatus::parse(&name);
+    let state = CheckStatus::parse_any_case(&name);
     let filter = incoming.filter(&CHECK)?;
     let (meta, mut checks) = incoming.read(ChecksInState { state, node_meta: incoming.args.node_meta() }).await?;
     // Any text can be a status, so its checks are picked from all.
     if state.is_none() && name != "any" {
-        checks.retain(|check| check.fields.status_text() == name);
+        checks.retain(|check| agent_store::is_same_name(check.fields.status_text(), &name));
     }
     Ok(encode_checks(&incoming, &filter, meta, checks, &[]).await)
 }

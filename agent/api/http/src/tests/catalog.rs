@@ -167,7 +167,25 @@ async fn a_row_of_the_catalog_has_the_empty_fields_that_consul_sends() {
     let server = TestServer::new().await;
     put(&server, "catalog/register", json!({"Node": "n", "Address": "10.0.0.1", "Service": {"Service": "web"}})).await;
     let row = &get(&server, "catalog/service/web").await[0];
-    assert_eq!(row.get("ServiceLocality"), Some(&Value::Null));
+    assert_eq!([row.get("ServiceLocality"), row.get("ServicePorts")], [Some(&Value::Null); 2]);
     assert_eq!([&row["ServiceSocketPath"], &row["ServiceProxy"]["Mode"]], ["", ""]);
+    server.shut_down().await;
+}
+
+#[tokio::test]
+async fn a_state_lists_its_checks_in_any_case_except_any() {
+    let server = TestServer::new().await;
+    let statuses = ["CRITICAL", "Passing", "Unknown", "critical", "passing", "unknown", "warning"];
+    for (number, status) in statuses.into_iter().enumerate() {
+        let check = json!({"CheckID": number.to_string(), "Name": "c", "Status": status});
+        put(&server, "catalog/register", json!({"Node": "n", "Address": "10.0.0.1", "Check": check})).await;
+    }
+    for state in statuses.into_iter().chain(["WARNING", "UNKNOWN", "any", "ANY"]) {
+        let checks = get(&server, &format!("health/state/{state}?filter=Node+==+n")).await;
+        let found: Vec<_> = checks.as_array().expect("a list").iter().map(|check| &check["Status"]).collect();
+        let expected: Vec<_> =
+            statuses.into_iter().filter(|it| state == "any" || it.eq_ignore_ascii_case(state)).collect();
+        assert_eq!(json!(found), json!(expected), "{state}");
+    }
     server.shut_down().await;
 }

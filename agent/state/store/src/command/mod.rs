@@ -97,7 +97,8 @@ impl From<WriteId> for (u64, u64) {
 /// 7. The IDs of writes, and their results. Any text as a check's status, and the coordinates of external nodes.
 ///    A changed instance raises the indexes of its checks and of the list of services. Ports outside 0 to 65535.
 ///    The empty maps of a node.
-/// 8. The trash. Check-and-set for ACL objects and prepared queries.
+/// 8. The trash. Check-and-set for ACL objects and prepared queries. A status in another case raises the index of its
+///    state.
 pub const FORMAT: u32 = 8;
 
 /// The format of the previous release, which every server of a running cluster reads. A stored state may have any
@@ -109,6 +110,9 @@ pub const TRASH_FORMAT: u32 = 8;
 
 /// The format with [`Command::IfIndex`].
 const CAS_FORMAT: u32 = 8;
+
+/// The format from which a check with the status `CRITICAL` raises the index of the critical checks.
+pub(crate) const LISTED_STATE_FORMAT: u32 = 8;
 
 /// The format with the IDs of writes.
 pub(crate) const WRITE_ID_FORMAT: u32 = 7;

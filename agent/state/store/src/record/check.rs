@@ -23,6 +23,11 @@ impl CheckStatus {
         [Self::Passing, Self::Warning, Self::Critical].into_iter().find(|status| status.as_str() == text)
     }
 
+    /// Like [`Self::parse`], without regard to case.
+    pub fn parse_any_case(text: &str) -> Option<Self> {
+        Self::parse(&crate::name::fold(text))
+    }
+
     /// Reads a status of the catalog, which can be any text. Returns `status` and `other_status` of [`CheckFields`].
     pub fn of_catalog(text: &str) -> (Self, Option<Box<str>>) {
         match Self::parse(text) {
@@ -75,6 +80,11 @@ impl CheckFields {
     /// The status as the API shows it.
     pub fn status_text(&self) -> &str {
         self.other_status.as_deref().unwrap_or(self.status.as_str())
+    }
+
+    /// The state under which the check is listed. Consul: only that list reads `CRITICAL` as `critical`.
+    pub(crate) fn listed_state(&self) -> Option<CheckStatus> {
+        self.other_status.as_deref().map_or(Some(self.status), CheckStatus::parse_any_case)
     }
 
     pub(crate) fn session_name(&self) -> String {

@@ -2,7 +2,7 @@
 
 use super::{Replica, check, node, service};
 use crate::Topic;
-use crate::command::{CheckStatus, Command, Registration, ServiceFields, WriteId};
+use crate::command::{CheckFields, CheckStatus, Command, Registration, ServiceFields, WriteId};
 
 fn web(node_address: &str, port: u16) -> Command {
     let service = Some(ServiceFields { port, ..service("w", "web", &[]) });
@@ -51,6 +51,18 @@ fn lists_without_a_check_of_the_instance_keep_waiting() {
     replica.apply(unchecked(80));
     let (_, changes) = replica.apply(unchecked(81));
     assert!(changes.topics.contains(&Topic::Services) && !changes.topics.contains(&Topic::Checks(None)));
+}
+
+#[test]
+fn a_status_in_another_case_wakes_its_state_once_no_earlier_server_shares_the_log() {
+    for (format, woken) in [(7, CheckStatus::Warning), (8, CheckStatus::Critical)] {
+        let mut replica = Replica::at(2);
+        replica.store.format = crate::Format(format);
+        let (status, other_status) = CheckStatus::of_catalog("CRITICAL");
+        let checks = vec![CheckFields { other_status, ..check("c", "", status) }];
+        let (_, changes) = replica.apply(Command::from(Registration { checks, ..node("n", "10.0.0.1") }));
+        assert!(changes.topics.contains(&Topic::Checks(Some(woken))), "format {format}");
+    }
 }
 
 #[test]

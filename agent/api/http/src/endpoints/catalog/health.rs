@@ -43,13 +43,13 @@ pub(crate) async fn checks(request: ApiRequest) -> Result<Response, ErrorRespons
 pub(crate) async fn state(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let params = request.discovery_params()?;
     let name = request.require_tail("check state")?;
-    let call = ChecksInState { state: CheckStatus::parse(&name), node_meta: request.node_meta() };
+    let call = ChecksInState { state: CheckStatus::parse_any_case(&name), node_meta: request.node_meta() };
     if call.state.is_some() || name == "any" {
         return checks_of(&request, call, params).await;
     }
     // Any text can be a status, so its checks are picked from all.
     let render = |mut checks: Vec<Arc<Check>>, renderer: &RowRenderer| {
-        checks.retain(|check| check.fields.status_text() == name);
+        checks.retain(|check| agent_store::is_same_name(check.fields.status_text(), &name));
         render_checks(checks, renderer)
     };
     let view = format!("checks {name:?}");
