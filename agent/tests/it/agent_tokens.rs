@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::dns::questions;
 use crate::support::single_server::{ACCESSOR, ACL, ROOT, SECRET, client, run, server_with_acls};
-use crate::support::{Agent, eventually, http_request, run_command, scratch, simulate};
+use crate::support::{Agent, eventually, http_request, run_command, scratch, simulate, within};
 
 const MASTER: &str = "5f0c11a2-0000-0000-0000-000000000001";
 
@@ -135,6 +135,58 @@ fn services_of_files_are_registered_with_the_token_for_them() {
             run(&client, &format!("acl token update -accessor-id={ACCESSOR} {flag}")).contains("two (Datacenter: dc1)")
         );
     }
+}
+
+#[test]
+fn a_blocked_write_is_tried_again_after_a_reload_a_registration_or_a_new_status() {
+    simulate!();
+    let dir = scratch();
+    let other = scratch();
+    let server = server_with_acls(dir.path());
+    let put = |agent: &Agent, path: &str, token: &str, body: Value| {
+        let answer = agent.put(&format!("/v1/{path}?token={token}"), &body.to_string());
+        assert_eq!(answer.status, 200, "{path}: {}", answer.body);
+        answer.body
+    };
+    let policy: Value = serde_json::from_str(&put(&server, "acl/policy", "root", json!({ "Name": "p" }))).unwrap();
+    let allow = |service: &str| {
+        let body = json!({ "Name": "p", "Rules": format!(r#"service "{service}" {{ policy = "write" }}"#) });
+        put(&server, &format!("acl/policy/{}", policy["ID"].as_str().unwrap()), "root", body);
+    };
+    put(&server, "acl/token", "root", json!({ "SecretID": SECRET, "Policies": [{ "Name": "p" }] }));
+    let service = format!(r#"-hcl=service {{ name = "web" token = "{SECRET}" check {{ ttl = "1h" }} }}"#);
+    // The client keeps the rules that it has seen first, and so accepts what the servers then refuse.
+    let acl = r#"-hcl=acl { enabled = true default_policy = "deny" token_ttl = "1h" tokens { agent = "root" } }"#;
+    allow("db");
+    let client = client(other.path(), &server, &[acl, &service]);
+    let blocked = |text: &str| eventually(text, || client.log(), |log| log.contains(text));
+    let expect = |service: &str, expected: Value| {
+        let status = || server.get(&format!("/v1/health/checks/{service}?{ROOT}")).json()[0]["Status"].take();
+        within(Duration::from_secs(2), service, status, |status| *status == expected);
+    };
+
+    blocked("Service registration blocked by ACLs: service=web");
+    allow("web");
+    run(&client, "reload");
+    expect("web", json!("critical"));
+
+    let db = json!({ "Name": "db", "Check": { "TTL": "1h" } });
+    put(&client, "agent/service/register", SECRET, db.clone());
+    blocked("Service registration blocked by ACLs: service=db");
+    allow("db");
+    put(&client, "agent/service/register", SECRET, db);
+    expect("db", json!("critical"));
+
+    put(&client, "agent/check/pass/service:web", "root", json!({}));
+    blocked("Check registration blocked by ACLs: check=service:web");
+    allow("web");
+    put(&client, "agent/check/warn/service:web", "root", json!({}));
+    expect("web", json!("warning"));
+
+    put(&client, "agent/check/pass/service:db", "root", json!({}));
+    blocked("Check registration blocked by ACLs: check=service:db");
+    put(&client, "agent/check/deregister/service:db", "root", json!({}));
+    expect("db", Value::Null);
 }
 
 #[test]

@@ -160,9 +160,11 @@ impl Local {
         if registry.is_persistent() { Vec::new() } else { registry.requested() }
     }
 
-    /// Replaces the services and checks that the configuration files define. An error changes nothing.
+    /// Replaces the services and checks that the configuration files define, and retries the writes that ACLs have
+    /// denied. An error changes nothing.
     pub fn reload(&self, services: &[ServiceDefinition], checks: &[Check]) -> Result<(), DefinitionError> {
         self.registry().define(services, checks, &record::Registrations::default())?;
+        self.0.shared.lock().retry_all();
         self.0.shared.notify_changed();
         Ok(())
     }

@@ -27,6 +27,8 @@ pub struct LocalState {
     out_of_sync: BTreeSet<EntryId>,
     /// The entries that the catalog has or may have on this node, and that are not registered here.
     orphans: BTreeSet<EntryId>,
+    /// The entries whose writes are due again, even if ACLs have denied the last one.
+    retries: BTreeSet<EntryId>,
     /// For each check whose output has changed while its status has not, the time at which the new output is due to be
     /// written to the catalog.
     outputs_due: BTreeMap<String, Moment>,
@@ -106,6 +108,7 @@ impl LocalState {
             check_info: BTreeMap::new(),
             out_of_sync: BTreeSet::from([EntryId::Node]),
             orphans: BTreeSet::new(),
+            retries: BTreeSet::new(),
             outputs_due: BTreeMap::new(),
             critical_since: BTreeMap::new(),
             tokens: BTreeMap::new(),
@@ -153,8 +156,10 @@ impl LocalState {
         (!self.is_restoring).then(|| services.collect())
     }
 
-    /// Sets the token that writes the entry to the catalog and removes it from there.
+    /// Sets the token that writes the entry to the catalog and removes it from there. Even the same token gets another
+    /// try, since its rules may have changed.
     pub fn set_token(&mut self, entry: EntryId, token: &Secret, source: Source) {
+        self.retries.insert(entry.clone());
         match (token.is_empty(), source) {
             (false, _) => drop(self.tokens.insert(entry, EntryToken::Own(token.clone()))),
             (true, Source::File) => drop(self.tokens.insert(entry, EntryToken::OfFiles)),
@@ -229,6 +234,7 @@ impl LocalState {
     /// still be on its way.
     fn mark_unregistered(&mut self, entry: EntryId) {
         self.out_of_sync.remove(&entry);
+        self.retries.insert(entry.clone());
         // IDs that differ only in case are one entry of the catalog. If such an ID is still registered here, a removal
         // would take its entry away too, so that registration is written again instead.
         let same_in_catalog = match &entry {
@@ -291,6 +297,16 @@ impl LocalState {
     /// Whether there is anything to write to the catalog.
     pub fn has_changes(&self) -> bool {
         !self.out_of_sync.is_empty() || !self.orphans.is_empty()
+    }
+
+    /// Gives each write that is still needed another try.
+    pub fn retry_all(&mut self) {
+        self.retries.extend(self.out_of_sync.iter().chain(&self.orphans).cloned());
+    }
+
+    /// Returns the entries that were registered, removed or reloaded since the last call, or have another status.
+    pub fn take_retries(&mut self) -> BTreeSet<EntryId> {
+        std::mem::take(&mut self.retries)
     }
 
     pub fn orphans(&self) -> impl Iterator<Item = &EntryId> {
@@ -385,6 +401,7 @@ impl LocalState {
             _ => {
                 self.outputs_due.remove(check_id);
                 self.out_of_sync.insert(EntryId::Check(check_id.to_owned()));
+                self.retries.extend((!is_same_status).then(|| EntryId::Check(check_id.to_owned())));
                 if before == result.status { CheckChange::Output } else { CheckChange::Status(before) }
             }
         }

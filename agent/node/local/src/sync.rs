@@ -89,14 +89,9 @@ pub(super) struct Syncer {
     /// Whether there was no leader recently. A new leader may still be creating the tokens of the configuration, so the
     /// first "ACL not found" counts as transient.
     expects_tokens: bool,
-    /// The entries whose token may not write them. They are not tried again before the next full sync, unless their
-    /// token changes.
-    blocked: BTreeMap<EntryId, Denied>,
-}
-
-struct Denied {
-    token: Option<EntryToken>,
-    cause: Error,
+    /// The entries whose token may not write them, with the denial. They are not tried again before the next full sync,
+    /// unless [`LocalState::take_retries`] returns them.
+    blocked: BTreeMap<EntryId, Error>,
 }
 
 impl Syncer {
@@ -143,6 +138,8 @@ impl Syncer {
                 let changed_here = pending_services(&self.shared.lock());
                 conditions::retain(Kind::RegistrationUndone, |id| !changed_here.contains(id));
             }
+            let retries = self.shared.lock().take_retries();
+            self.blocked.retain(|entry, _| !retries.contains(entry));
             let outcome = if is_full { self.sync_full(is_awaited).await } else { self.push().await };
             match outcome {
                 Ok(()) if is_full => {
@@ -199,7 +196,7 @@ impl Syncer {
     fn publish_conditions(&self) {
         let state = self.shared.lock();
         let writes = if self.blocked.is_empty() { Vec::new() } else { pending_writes(&state) };
-        let denials = writes.iter().filter_map(|write| Some((entry_of(write), self.denial(&state, write)?)));
+        let denials = writes.iter().filter_map(|write| Some((entry_of(write), self.denial(write)?)));
         let failure = if self.is_failure_proven { self.failure.as_ref() } else { None };
         sync_conditions::report(&state, denials, failure);
     }
@@ -210,14 +207,12 @@ impl Syncer {
             return None;
         }
         let state = self.shared.lock();
-        pending_writes(&state).iter().find_map(|write| Some(failure_of(write, self.denial(&state, write)?.clone())))
+        pending_writes(&state).iter().find_map(|write| Some(failure_of(write, self.denial(write)?.clone())))
     }
 
-    /// Returns the error with which ACLs denied the write's entry, unless the entry's token has changed since.
-    fn denial(&self, state: &LocalState, write: &CatalogWrite) -> Option<&Error> {
-        let entry = entry_of(write);
-        let denied = self.blocked.get(entry)?;
-        (denied.token.as_ref() == state.token_of(entry)).then_some(&denied.cause)
+    /// Returns the error with which ACLs denied the write's entry.
+    fn denial(&self, write: &CatalogWrite) -> Option<&Error> {
+        self.blocked.get(entry_of(write))
     }
 
     /// Compares with the catalog, then writes the differences.
@@ -313,9 +308,8 @@ impl Syncer {
 
     /// The writes that are not blocked.
     fn pending_writes(&self) -> Vec<CatalogWrite> {
-        let state = self.shared.lock();
-        let mut writes = pending_writes(&state);
-        writes.retain(|write| self.denial(&state, write).is_none());
+        let mut writes = pending_writes(&self.shared.lock());
+        writes.retain(|write| self.denial(write).is_none());
         writes
     }
 
@@ -381,8 +375,7 @@ impl Syncer {
         let entry = entry_of(write);
         let accessor = self.backend_of(entry).accessor().await;
         log_blocked(entry, write.is_removal, self.shared.lock().node().id.as_str(), &accessor);
-        let token = self.shared.lock().token_of(entry).cloned();
-        self.blocked.insert(entry.clone(), Denied { token, cause });
+        self.blocked.insert(entry.clone(), cause);
     }
 
     /// Logs and keeps a failure. Returns the pause before the next try.
@@ -390,6 +383,7 @@ impl Syncer {
         let now = clock::now();
         let is_first = self.failing_since.is_none();
         let failing_for = now.since(*self.failing_since.get_or_insert(now));
+        let lacks_token = matches!(failure.cause.origin(), Error::AclNotFound(_) | Error::TokenUnresolved);
         let is_transient = match failure.cause.origin() {
             // A missing leader and missing servers are cheap to retry, and resolve without any action of this agent.
             Error::NoLeader | Error::NoServers => {
@@ -397,13 +391,12 @@ impl Syncer {
                 true
             }
             _ if (self.is_passive)() => true,
-            Error::AclNotFound(_) => std::mem::take(&mut self.expects_tokens),
+            _ if lacks_token => std::mem::take(&mut self.expects_tokens),
             // An unknown outcome, an unreachable server or a lost leadership suggests that a server stopped during the
             // write. The first such failure is retried soon, since the next server can tell what the catalog holds.
             Error::OutcomeUnknown(_) | Error::Unreachable(_) | Error::NotLeader => is_first,
             _ => false,
         };
-        let lacks_token = matches!(failure.cause.origin(), Error::AclNotFound(_));
         let start_left = START_TIME_MAX.saturating_sub(now.since(self.started_at));
         let is_expected = (is_transient || lacks_token) && !start_left.is_zero();
         let has_lasted = failing_for >= OUTAGE_GRACE && !lacks_token;
