@@ -2,6 +2,9 @@
 //!
 //! A client starts without waiting, and asks the servers that gossip shows. It keeps its certificate in the data
 //! directory, so that it can start while they are down.
+//!
+//! Reinstalled or restored servers have another built-in CA, and refuse that certificate. While no server answers, the
+//! client therefore asks for a new one. It verifies the servers as for its first, so it trusts no further CA by that.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
@@ -14,6 +17,7 @@ use agent_rpc::msgpack::{DecodeError, StructWriter, decode};
 use agent_runtime::conditions::{self, EXPLAINED};
 use agent_runtime::tasks::Tasks;
 use agent_runtime::{atomic_file, clock};
+use agent_swim::identity::Decision;
 use agent_tls::ca::{self, Subject};
 use agent_tls::{Certificates, LoadError};
 use shared_api::ca::SignedResponse;
@@ -33,9 +37,8 @@ const WAIT_MAX: Duration = Duration::from_secs(300);
 /// After a rotation of the CA's root, each client renews its certificate at a random point within this time. The old
 /// root stays trusted for much longer.
 const ROTATION_SPREAD: Duration = Duration::from_secs(30);
-/// After this many failed reads of the CA's roots in a row, the client requests a new certificate. The servers may be
-/// refusing its current one, as they do after the restore of a snapshot.
-const FAILURES_MAX: u32 = 3;
+/// The pause between two reads of the CA's roots while no server answers.
+const OUTAGE_PAUSE: Duration = Duration::from_secs(1);
 /// The most servers that are asked for a certificate with the token of an API request. The next server is tried only if
 /// the call to the previous one has failed.
 const OFFER_ATTEMPTS_MAX: usize = 3;
@@ -122,6 +125,14 @@ enum Failure {
     Install(#[from] LoadError),
 }
 
+/// The reason to request another certificate.
+enum Trigger {
+    /// The certificate is old, or no longer from the active root.
+    Due,
+    /// No server answers, possibly because all of them refuse the certificate.
+    Unanswered,
+}
+
 struct Client {
     subject: Subject,
     dns_names: Vec<String>,
@@ -157,9 +168,24 @@ impl Client {
         let mut signed = self.obtain().await;
         info!(target: "agent.auto_config", "automatically upgraded to TLS");
         loop {
-            self.until_due(&signed).await;
-            signed = self.obtain().await;
+            signed = self.renew(&signed).await;
             info!(target: "agent.auto_config", until = signed.issued_cert.valid_before.0, "renewed the certificate");
+        }
+    }
+
+    /// Waits until the certificate needs a successor, and returns that. An outage that ends by itself renews nothing,
+    /// so that the returning servers do not have to sign for all clients.
+    async fn renew(&self, signed: &SignedResponse) -> SignedResponse {
+        let due = ca::renewal_time(&signed.issued_cert, clock::wall());
+        let root = &signed.roots.active_root_id;
+        loop {
+            let trigger = self.next_trigger(root, due).await;
+            tokio::select! {
+                renewed = self.obtain() => return renewed,
+                () = self.until_accepted(root), if matches!(trigger, Trigger::Unanswered) => {
+                    conditions::clear(Kind::AgentToken, CONDITION_SUBJECT);
+                }
+            }
         }
     }
 
@@ -209,20 +235,25 @@ impl Client {
         }
     }
 
-    /// Waits for at least one live server, and returns the addresses of all, starting with a random one.
+    /// Waits for at least one live server, and returns the addresses of all, starting with a random one. Also waits
+    /// while this client holds off from another cluster, which may run on those addresses and must not get its token.
     async fn servers(&self) -> Vec<SocketAddr> {
         let mut members = self.lan.members();
+        let mut identity = self.lan.identity();
         loop {
+            let holds_off = matches!(identity.borrow_and_update().decision, Decision::Wait | Decision::Refuse(_));
             let all = members.borrow_and_update().clone();
             let servers = all.iter().filter_map(ConsulServer::from_member).filter(ConsulServer::is_alive);
             let mut addresses: Vec<_> = servers.filter_map(|server| server.rpc_socket()).collect();
-            if !addresses.is_empty() {
+            if !addresses.is_empty() && !holds_off {
                 let first = (random_share() * addresses.len() as f64) as usize;
                 addresses.rotate_left(first);
                 return addresses;
             }
-            if members.changed().await.is_err() {
-                std::future::pending::<()>().await;
+            tokio::select! {
+                Ok(()) = members.changed() => {}
+                Ok(()) = identity.changed() => {}
+                else => std::future::pending::<()>().await,
             }
         }
     }
@@ -251,24 +282,39 @@ impl Client {
         Ok(signed)
     }
 
-    /// Returns when the certificate is due for renewal: when it is old, or no longer from the active root.
-    async fn until_due(&self, signed: &SignedResponse) {
-        let due = ca::renewal_time(&signed.issued_cert, clock::wall());
-        let left =
-            |due: WallTime| Duration::from_micros(u64::try_from(due.micros() - clock::wall().micros()).unwrap_or(0));
+    /// Watches the CA's roots for a certificate of `root`, until `due` at the latest.
+    async fn next_trigger(&self, root: &str, due: WallTime) -> Trigger {
+        let left = || Duration::from_micros(u64::try_from(due.micros() - clock::wall().micros()).unwrap_or(0));
         let mut min_index = 0;
-        let mut failures = 0;
-        while !left(due).is_zero() && failures < FAILURES_MAX {
-            let wait = left(due).min(WAIT_MAX);
-            match timeout(left(due), self.is_rotated(&signed.roots.active_root_id, &mut min_index, wait)).await {
-                Ok(Ok(true)) => return sleep(ROTATION_SPREAD.min(left(due)).mul_f64(random_share())).await,
-                Ok(Ok(false)) | Err(_) => failures = 0,
-                Ok(Err(error)) => {
-                    debug!(target: "agent.auto_config", %error, "failed to read the roots of the CA");
-                    failures += 1;
-                    sleep(PAUSE_MAX.min(left(due)).mul_f64(random_share())).await;
+        while !left().is_zero() {
+            // Only a read that does not block fails soon, so one follows each sign of trouble.
+            let is_blocking = min_index > 0;
+            let read = tokio::select! {
+                read = timeout(left(), self.is_rotated(root, &mut min_index, left().min(WAIT_MAX))) => read.ok(),
+                () = self.backend.until_unanswered(), if is_blocking => None,
+            };
+            match read {
+                Some(Ok(false)) => continue,
+                Some(Ok(true)) => {
+                    sleep(ROTATION_SPREAD.min(left()).mul_f64(random_share())).await;
+                    break;
                 }
+                Some(Err(error)) if error.is_outage() && !is_blocking => return Trigger::Unanswered,
+                Some(Err(error)) => {
+                    debug!(target: "agent.auto_config", %error, "failed to read the roots of the CA");
+                    sleep(PAUSE_MAX.min(left()).mul_f64(random_share())).await;
+                }
+                None => {}
             }
+            min_index = 0;
+        }
+        Trigger::Due
+    }
+
+    /// Returns once a server answers, and still has `root` as the active one.
+    async fn until_accepted(&self, root: &str) {
+        while !matches!(self.is_rotated(root, &mut 0, Duration::ZERO).await, Ok(false)) {
+            sleep(OUTAGE_PAUSE).await;
         }
     }
 

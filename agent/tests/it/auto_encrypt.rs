@@ -9,7 +9,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::support::real_consul::{RealConsul, program};
-use crate::support::{Agent, eventually, http_request, scratch, simulate, within};
+use crate::support::{Agent, eventually, http_request, scratch, simulate, throughout, within};
 use crate::tls::{EndsWriter, STRICT, make_certificates, settings, start_client, start_servers, succeeds, write};
 
 /// A CA configuration whose certificates expire 12 seconds after they are issued: their TTL is 72 seconds, and their
@@ -121,6 +121,73 @@ fn a_client_needs_only_the_ca_file_also_after_a_rotation_a_restart_and_an_outage
             assert!(!agent.get(path).body.contains("PRIVATE KEY"), "{path}");
         }
     }
+}
+
+/// Kills the servers, and removes their data.
+fn wipe(dir: &Path, servers: &mut [Agent]) {
+    for (number, server) in servers.iter_mut().enumerate() {
+        server.stop(Signal::KILL);
+        std::fs::remove_dir_all(dir.join(format!("s{number}/data"))).unwrap();
+    }
+}
+
+#[test]
+fn a_client_gets_a_certificate_from_reinstalled_servers_and_none_for_an_outage() {
+    simulate!();
+    let dir = scratch();
+    let (config, of_client) = configure(dir.path(), "");
+    let mut servers = start_servers(dir.path(), &config);
+    let client = start_client(dir.path(), "ours", &servers[0], &of_client);
+    wait_until_served(&client.http());
+    for seconds in [0, 10, 90] {
+        std::thread::sleep(Duration::from_secs(5));
+        let old = saved(dir.path());
+        restart_all(&mut servers);
+        wait_until_served(&client.http());
+        throughout(Duration::from_secs(15), "the same certificate", || saved(dir.path()), |now| *now == old);
+
+        wipe(dir.path(), &mut servers);
+        std::thread::sleep(Duration::from_secs(seconds));
+        servers.iter_mut().for_each(Agent::start_again);
+        within(RENEWAL_MAX, "a certificate of the new CA", || saved(dir.path()), |now| now.0 != old.0);
+        wait_until_served(&client.http());
+    }
+}
+
+#[test]
+fn a_client_takes_no_certificate_from_servers_of_another_ca() {
+    simulate!();
+    let dir = scratch();
+    let (config, of_client) = configure(dir.path(), "");
+    let mut servers = start_servers(dir.path(), &config);
+    let client = start_client(dir.path(), "ours", &servers[0], &of_client);
+    wait_until_served(&client.http());
+    let old = saved(dir.path());
+    wipe(dir.path(), &mut servers);
+    let other = scratch();
+    std::fs::copy(configure(other.path(), "").0, &config).unwrap();
+    servers.iter_mut().for_each(Agent::start_again);
+    within(RENEWAL_MAX, "a request", || client.log(), |log| log.contains("AutoEncrypt.Sign RPC failed"));
+    throughout(RENEWAL_MAX, "the same certificate", || saved(dir.path()), |now| *now == old);
+}
+
+#[test]
+fn a_client_takes_no_certificate_from_a_cluster_that_it_does_not_follow() {
+    simulate!();
+    let dir = scratch();
+    let (config, of_client) = configure(dir.path(), "");
+    let mut servers = start_servers(dir.path(), &config);
+    let client = start_client(dir.path(), "ours", &servers[0], &of_client);
+    wait_until_served(&client.http());
+    let old = saved(dir.path());
+    wipe(dir.path(), &mut servers);
+    let home = dir.path().display();
+    let flags = format!("-server -bootstrap -node=s0 -data-dir={home}/new -config-file={}", config.display());
+    let server = Agent::launch_at(servers[0].address.clone(), None, dir.path(), &flags.split(' ').collect::<Vec<_>>());
+    throughout(RENEWAL_MAX * 2, "the same certificate", || saved(dir.path()), |now| *now == old);
+    succeeds(dir.path(), &format!("join {}", client.address), &[("CONSUL_HTTP_ADDR", &server.http())]);
+    within(RENEWAL_MAX, "a certificate of the new CA", || saved(dir.path()), |now| now.0 != old.0);
+    wait_until_served(&client.http());
 }
 
 #[test]

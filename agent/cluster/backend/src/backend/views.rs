@@ -40,6 +40,12 @@ impl Backend {
         }
     }
 
+    /// Returns when a request of this client has got no answer from any server. A blocking query does not show that,
+    /// since it is retried for the whole of its wait.
+    pub async fn until_unanswered(&self) {
+        self.servers().until_unanswered().await;
+    }
+
     /// Moves a server to the end of the rotation, so that requests try the other servers first.
     pub fn demote_server(&self, address: SocketAddr) {
         self.servers().demote(address);

@@ -11,6 +11,7 @@ use crate::routing::route::RETRY_PAUSE;
 pub(super) struct Outage {
     /// The requests queue for this lock, and its holder waits for the next tick.
     turns: Mutex<Interval>,
+    joined: Notify,
     ended: Notify,
 }
 
@@ -18,7 +19,7 @@ impl Outage {
     pub(super) fn new() -> Self {
         let mut turns = interval(RETRY_PAUSE);
         turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        Self { turns: Mutex::new(turns), ended: Notify::new() }
+        Self { turns: Mutex::new(turns), joined: Notify::new(), ended: Notify::new() }
     }
 
     pub(super) fn has_waiters(&self) -> bool {
@@ -27,11 +28,17 @@ impl Outage {
 
     /// Returns when it is the caller's turn to try again, or the outage ends.
     pub(super) async fn wait(&self) {
+        self.joined.notify_waiters();
         tokio::select! {
             biased;
             () = self.ended.notified() => {}
             _ = async { self.turns.lock().await.tick().await } => {}
         }
+    }
+
+    /// Returns when the next request joins the pause.
+    pub(super) async fn until_joined(&self) {
+        self.joined.notified().await;
     }
 
     /// Lets all requests go on, because a server has answered or the servers have changed.

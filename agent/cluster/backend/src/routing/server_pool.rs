@@ -198,6 +198,11 @@ impl ServerPool {
         &self.0.outage
     }
 
+    /// Returns when a request of this client has got no answer from any server.
+    pub(crate) async fn until_unanswered(&self) {
+        self.0.outage.until_joined().await;
+    }
+
     /// Counts a request of a client, and returns the servers in the order in which it tries them.
     pub(crate) async fn admit(&self) -> Result<Vec<SocketAddr>, Error> {
         self.first_known().await;
