@@ -218,7 +218,7 @@ class Side:
 
         def answers() -> bool:
             self.launcher.check_running(name)
-            return self.do(Step("http", step.host, "GET /v1/agent/self", timeout=2)).status in (200, 403)
+            return self.do(Step("http", step.host, "GET /v1/agent/self", timeout=2)).status in (200, 403, 500)
 
         if step.wait:
             try:

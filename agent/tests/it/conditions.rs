@@ -119,7 +119,8 @@ fn a_client_without_servers_tells_its_own_host_the_types_of_its_conditions() {
     let listed = eventually("the failed join", || ask(0, "127.0.0.1:8500"), |body| body.contains("join-failed"));
     let all: Conditions = serde_json::from_str(&listed).expect("conditions");
     assert!(all.conditions.iter().all(|it| it.subject.is_empty() && it.evidence.is_empty()), "{listed}");
-    assert_eq!(ask(1, &client.http()), "no server resolves the token, since none answers this agent: ACL not found");
+    let refusal = "no server resolves the token, since none with the ACLs answers this agent: try again later";
+    assert_eq!(ask(1, &client.http()), refusal);
 }
 
 #[test]

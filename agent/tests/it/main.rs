@@ -85,6 +85,7 @@ mod support;
 mod systemd;
 mod takeover;
 mod tls;
+mod token_outages;
 mod top;
 mod trailing;
 mod unset_acls;

@@ -126,7 +126,7 @@ impl<'a> Comparison<'a> {
         // A client answers questions about permissions itself, and may be unable to resolve the token. The reads with
         // that token still show whether the servers accept it.
         let is_decided_by_client = matches!(query.method, Method::Post(_)) && !self.cluster.agent.is_server();
-        if is_decided_by_client && live.status == 403 && !diff.differences.is_empty() {
+        if is_decided_by_client && matches!(live.status, 403 | 500) && !diff.differences.is_empty() {
             self.omit(&query.to_string(), "this client cannot resolve the token", "give the address of a server first");
             return Ok(None);
         }

@@ -49,19 +49,18 @@ impl Reader {
     async fn resolve(web: Arc<Web>, secret: String, has_cookie: bool) -> Self {
         let version = web.live.number();
         let backend = web.agent.backend.with_token(&secret);
-        let token = backend.authorizer().await;
+        let token = backend.authorizer_without_hold().await;
         if token.is_ok() {
             backend.follow_events();
         }
         Self { web, backend, secret, has_cookie, token, version }
     }
 
-    /// Fails unless the token's permissions are known. Only a server that has the state can tell that a token has
-    /// ended; any other failure is no denial.
+    /// Fails unless the token's permissions are known. Only a token that has ended is a denial.
     pub(super) fn require_token(&self) -> Result<(), Failure> {
         match self.token.as_ref().map_err(|error| Failure::from(error.clone())) {
             Ok(_) => Ok(()),
-            Err(Failure::TokenEnded) if self.has_state() => Err(Failure::TokenEnded),
+            Err(Failure::TokenEnded) => Err(Failure::TokenEnded),
             Err(_) => Err(Failure::TokenUnresolved),
         }
     }

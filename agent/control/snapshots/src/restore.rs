@@ -174,6 +174,7 @@ async fn write_step(backend: &Backend, step: RestoreCommand) -> Result<(), Error
             Error::NoLeader
             | Error::NoServers
             | Error::NotLeader
+            | Error::TokenUnresolved
             | Error::RateExceeded
             | Error::Throttled(_)
             | Error::Unreachable(_) => !is_first,

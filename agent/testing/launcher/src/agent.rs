@@ -257,8 +257,8 @@ impl Agent {
         let seen = eventually(
             "HTTP",
             || self.try_get("/v1/agent/self").map(|a| a.status).map_err(|e| (e, self.log())),
-            // Status 403 also shows that HTTP is up, on an agent with ACLs.
-            |seen| matches!(seen, Ok(200 | 403)),
+            // An agent with ACLs refuses the request, or cannot resolve its token yet.
+            |seen| matches!(seen, Ok(200 | 403 | 500)),
         );
         assert!(seen.is_ok());
     }

@@ -2,7 +2,7 @@
 //! agent ([`ConnectionError`]).
 
 use console_ui::messages::PollError;
-use console_ui::messages::connection::ConnectionError;
+use console_ui::messages::connection::{ConnectionError, UNRESOLVED_TOKEN};
 use shared_client::{Client, Error, Failure};
 use shared_i18n::t;
 
@@ -63,7 +63,9 @@ pub fn classify(error: &Error) -> ConnectionError {
             Failure::Broken(reason) => ConnectionError::Other(format!("connection failed: {reason}")),
         },
         Error::Status { code: 401 | 403, .. } => unknown_token(error).unwrap_or(ConnectionError::Forbidden),
-        Error::Status { .. } => ConnectionError::Other(format!("returned {}", summary(error))),
+        Error::Status { .. } => {
+            unknown_token(error).unwrap_or_else(|| ConnectionError::Other(format!("returned {}", summary(error))))
+        }
         Error::LoginWithheld => ConnectionError::Unreachable(error.to_string()),
         other => ConnectionError::Other(other.to_string()),
     }
@@ -77,12 +79,16 @@ pub(crate) fn explain_denial(client: &Client, error: ConnectionError) -> Connect
     }
 }
 
-/// The error for a response that says that the token does not exist.
+/// The error for a response that says that the token does not exist, or that no server resolves it.
 ///
 /// Consul: only the text tells it from missing permissions. Later versions put `token does not exist: ` in front.
 pub(crate) fn unknown_token(error: &Error) -> Option<ConnectionError> {
-    let Error::Status { code: 401 | 403, body } = error else { return None };
-    let line = body.lines().find(|line| line.contains("ACL not found"))?;
+    let (body, mark) = match error {
+        Error::Status { code: 401 | 403, body } => (body, "ACL not found"),
+        Error::Status { code: 500, body } => (body, UNRESOLVED_TOKEN),
+        _ => return None,
+    };
+    let line = body.lines().find(|line| line.contains(mark))?;
     Some(ConnectionError::UnknownToken(line.trim().chars().filter(|c| !c.is_control()).take(REASON_MAX).collect()))
 }
 

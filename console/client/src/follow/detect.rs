@@ -104,7 +104,7 @@ pub(crate) async fn detect_hashicorp(session: &AgentSession) -> Result<Option<Va
             }
         }
         // A server error may come from an agent with a temporary problem, so it does not prove that this is no agent.
-        500..600 => Err(ConnectionError::Other(format!("returned {}", summary(&answer.into_error().await)))),
+        500..600 => Err(classify(&answer.into_error().await)),
         _ => {
             let server = answer.header("server").unwrap_or("it").to_owned();
             Err(ConnectionError::NotAnAgent(format!("{server} returned {}", summary(&answer.into_error().await))))

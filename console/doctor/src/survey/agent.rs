@@ -7,7 +7,7 @@ use console_client::base::agent_self::parse_identity;
 use console_client::base::request_error::classify;
 use console_client::base::{catalog_members, json};
 use console_platform::clock;
-use console_ui::messages::connection::ConnectionError;
+use console_ui::messages::connection::{ConnectionError, UNRESOLVED_TOKEN};
 use serde_json::Value;
 use shared_api::address;
 use shared_api::agent::AgentMember;
@@ -161,6 +161,10 @@ fn describe(facts: &mut AgentFacts, member: &AgentMember) {
     facts.is_server = member.tags.get("role").map(|role| role == "consul");
 }
 
+fn shows_acls(error: &Error) -> bool {
+    matches!(error, Error::Status { code, body } if *code == 403 || body.contains(UNRESOLVED_TOKEN))
+}
+
 async fn first_contact(mut api: AgentApi<'_>) -> Result<Contact<'_>, Error> {
     let sent = clock::now();
     let answer = match api.get("/v1/agent/self").send_any().await {
@@ -188,7 +192,7 @@ async fn first_contact(mut api: AgentApi<'_>) -> Result<Contact<'_>, Error> {
         Err(error) if connection_limit::is_refusal(&error) => return Err(error),
         response => response,
     };
-    facts.config.acls.is_enabled = response.as_ref().is_err_and(|error| error.status() == Some(403)).then_some(true);
+    facts.config.acls.is_enabled = response.as_ref().is_err_and(shows_acls).then_some(true);
     let agent_self =
         api.or_omit("settings, services and resources of agents", "agent:read", response).unwrap_or_default();
     read_self(&agent_self, &mut facts);

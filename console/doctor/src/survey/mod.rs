@@ -215,7 +215,7 @@ impl AgentApi<'_> {
                 (t!("`?dc=` does not reach them from").to_owned(), t!("the doctor checks them in that datacenter"))
             }
             Some(401 | 403) if self.is_anonymous => (t!("no token was sent to").to_owned(), t!("add `--send-token`")),
-            Some(403) if says(UNRESOLVED_TOKEN) => {
+            Some(403 | 500) if says(UNRESOLVED_TOKEN) => {
                 (t!("no server resolves the token at").to_owned(), t!("fix the findings first"))
             }
             Some(403) if says(UNKNOWN_TOKEN) => (

@@ -82,7 +82,11 @@ pub(super) async fn authenticate(backend: &Backend) -> Result<(), Status> {
     if is_anonymous && backend.has_access_control() {
         return Err(Status::Anonymous);
     }
-    backend.authorizer().boxed().await.map(drop).map_err(Status::Unauthenticated)
+    match backend.authorizer().boxed().await {
+        Ok(_) => Ok(()),
+        Err(error) if error.is_outage() => Err(error.into()),
+        Err(error) => Err(Status::Unauthenticated(error)),
+    }
 }
 
 /// Returns the backend for the datacenter of a request. Fails if that datacenter is known not to support logins.

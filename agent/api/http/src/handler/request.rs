@@ -236,10 +236,9 @@ impl ApiRequest {
         if self.backend.is_leader() && !self.backend.is_remote() {
             return error;
         }
-        let is_refused_token = error.is_refused_token();
         let error = match error {
-            // A refused token keeps its own error, and with that its HTTP status.
-            Error::Backend(error) if is_refused_token => error,
+            // A refused or unresolved token keeps its own error, and with that its HTTP status.
+            Error::Backend(error) if error.is_denied() || error.is_token_unresolved() => error,
             error => agent_backend::Error::Refused(error.to_string()),
         };
         agent_backend::Error::Remote(Box::new(error)).into()

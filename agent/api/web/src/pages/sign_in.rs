@@ -36,9 +36,7 @@ async fn check(request: &PageRequest, secret: &str) -> Result<(), Refusal> {
     }
     let Err(error) = request.reader.check(secret).await else { return Ok(()) };
     Err(Refusal::Invalid(match error.origin() {
-        error @ Error::AclNotFound(_) if !error.is_token_unresolved() => {
-            request.say(|| t!("Nobody knows this token: it may have expired.")).to_owned()
-        }
+        Error::AclNotFound(_) => request.say(|| t!("Nobody knows this token: it may have expired.")).to_owned(),
         error => request.say(|| t!("The token could not be checked: {error}.", error)),
     }))
 }

@@ -1,7 +1,8 @@
 //! Resolves tokens to what they may do.
 //!
 //! A server reads its own state, and caches the result until the ACLs change; while it is behind, it asks the leader. A
-//! client asks a server, caches the answer for a time, and goes by `acl.down_policy` when no server answers.
+//! client asks a server, caches the answer for a time, and goes by `acl.down_policy` when no server answers. If that
+//! policy would refuse the request, the lookup is first *held*: retried for as long as the request itself would be.
 
 use std::collections::{HashMap, VecDeque};
 use std::num::NonZeroUsize;
@@ -38,14 +39,14 @@ const NO_CERTIFICATE: &str = "this client has no valid certificate (auto_encrypt
 /// The most tokens in the cache. Beyond it, the least recently used one is evicted. A token takes about 1 KB beside the
 /// rules that it shares. Consul keeps 1,024 on a client, and 10,240 on a server.
 const TOKENS_MAX: NonZeroUsize = NonZeroUsize::new(16_384).expect("not 0");
-/// How long a request on a client waits for the servers to resolve its token. A server may have to ask the leader.
-const ANSWER_TIME_MAX: Duration = NETWORK_TIME_MAX.saturating_mul(2);
+/// How long a lookup that is not held waits for the servers. A server may have to ask the leader.
+pub(crate) const ANSWER_TIME_MAX: Duration = NETWORK_TIME_MAX.saturating_mul(2);
 /// How long a request waits for the servers if `extend-cache` has an earlier answer for its token. The wait can be
 /// short, since the earlier answer then stands in: nobody is refused, and nobody new is let in.
 const RENEWAL_TIME_MAX: Duration = Duration::from_secs(2);
 /// How long a server that is behind remembers the leader's answer.
 const LEADER_ANSWER_TTL: Duration = Duration::from_secs(1);
-/// While no server answers, one request in this time asks again. The others do not wait.
+/// While no server answers, one of the lookups that are not held asks again in this time. The others do not wait.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// The most tokens of event readers that a client remembers: as many as there can be event streams. Beyond it, the
@@ -71,6 +72,12 @@ pub(crate) trait TokenReader: Clone + Send + Sync + 'static {
     /// Reads a token for a client, or for a server of a secondary datacenter. [`Error::NoServers`]: no server can
     /// answer now.
     fn read_at_servers(&self, call: ResolveToken) -> TokenLookup<'_>;
+
+    /// Like [`Self::read_at_servers`], but retries while no server answers.
+    fn hold_and_read(&self, call: ResolveToken) -> TokenLookup<'_>;
+
+    /// The time limit of [`Self::hold_and_read`]. None if this reader's lookups are not held.
+    fn hold_time(&self) -> Option<Duration>;
 
     fn knows_servers(&self) -> bool;
 
@@ -133,6 +140,16 @@ impl Drop for Asking<'_> {
 }
 
 impl Remembered {
+    /// Whether a lookup that is not held asks the servers now. In an outage, that starts the next pause.
+    fn take_turn(&mut self, now: Moment) -> bool {
+        let Some(retry_at) = &mut self.retry_at else { return true };
+        let is_due = now >= *retry_at;
+        if is_due {
+            *retry_at = now + RETRY_AFTER;
+        }
+        is_due
+    }
+
     /// Caches a token. No entry is dropped for its age, because `extend-cache` needs it in an outage of any length.
     fn put(&mut self, key: [u8; 32], known: Known) {
         let has_evicted = self.tokens.push(key, known).is_some_and(|(dropped, _)| dropped != key);
@@ -178,6 +195,31 @@ enum Valid {
     At(u64, DefaultPolicy),
     /// The answer of another server is valid until this time.
     Until(Moment),
+}
+
+/// How a request waits for the servers to resolve its token.
+#[derive(Clone, Copy)]
+enum Wait {
+    /// Asks each server once within this time, and none while they are known to be down.
+    Brief(Duration),
+    HeldUntil(Moment),
+}
+
+impl Wait {
+    fn new(reader: &impl TokenReader, down_policy: DownPolicy, is_cached: bool) -> Self {
+        match down_policy {
+            DownPolicy::ExtendCache if is_cached => Self::Brief(RENEWAL_TIME_MAX),
+            DownPolicy::Allow => Self::Brief(ANSWER_TIME_MAX),
+            _ => reader.hold_time().map_or(Self::Brief(ANSWER_TIME_MAX), |hold| Self::HeldUntil(clock::now() + hold)),
+        }
+    }
+
+    fn time_left(self) -> Duration {
+        match self {
+            Self::Brief(time) => time,
+            Self::HeldUntil(until) => until.since(clock::now()),
+        }
+    }
 }
 
 /// The result of asking the servers for a token.
@@ -368,14 +410,16 @@ impl AccessControl {
             other => other.cloned(),
         };
         if self.primary().is_some_and(|primary| !primary.is_copied(view)) {
-            return Err(Error::UNKNOWN_TOKEN);
+            return Err(Error::TokenUnresolved);
         }
         let found = self.call(secret, &self.0.datacenter).run(view);
-        // A server without any state refuses the anonymous token, since it cannot know what that token is denied.
+        // A server without any state refuses the anonymous token too, since it cannot know what that token is denied.
         // Consul 1.21 applies the default policy.
-        let fallback = || if view.is_new() { None } else { anonymous_without_policies(secret) };
-        let Some(identity) = found.or_else(fallback) else {
-            let awaits_bootstrap = view.acl_bootstrap_index() == 0 && !view.is_new() && self.primary().is_none();
+        if found.is_none() && view.is_new() {
+            return Err(Error::TokenUnresolved);
+        }
+        let Some(identity) = found.or_else(|| anonymous_without_policies(secret)) else {
+            let awaits_bootstrap = view.acl_bootstrap_index() == 0 && self.primary().is_none();
             return Err(if awaits_bootstrap { Error::not_bootstrapped() } else { Error::UNKNOWN_TOKEN });
         };
         let known = Known::new(&identity, before, compiler, valid);
@@ -421,14 +465,13 @@ impl AccessControl {
                     return known.authorizer(clock::wall());
                 }
             }
-            let _asking = self.await_other_request(key).await;
+            let wait = Wait::new(reader, settings.down_policy, known.is_some());
+            let _asking = self.await_other_request(key, wait).await;
             let known = self.0.remembered.lock().tokens.get(&key).cloned();
             if let Some(known) = known.as_ref().filter(|known| known.is_fresh()) {
                 return known.authorizer(clock::wall());
             }
-            let is_renewal = known.is_some() && settings.down_policy == DownPolicy::ExtendCache;
-            let within = if is_renewal { RENEWAL_TIME_MAX } else { ANSWER_TIME_MAX };
-            match (self.ask(reader, settings, secret, within).await, settings.down_policy, known) {
+            match (self.ask(reader, settings, secret, wait).await, settings.down_policy, known) {
                 (Lookup::Decided(answer), ..) => answer,
                 (Lookup::Down, DownPolicy::Allow, _) => Ok(self.unrestricted()),
                 (Lookup::Down | Lookup::Failed(_), DownPolicy::Deny, _) => {
@@ -436,7 +479,7 @@ impl AccessControl {
                 }
                 (Lookup::Down | Lookup::Failed(_), _, Some(known)) => known.authorizer(clock::wall()),
                 (Lookup::Down, _, None) if reader.lacks_certificate() => Err(Denial::with_cause(NO_CERTIFICATE).into()),
-                (Lookup::Down, _, None) => Err(Error::unresolved_token()),
+                (Lookup::Down, _, None) => Err(Error::TokenUnresolved),
                 (Lookup::Failed(error), _, None) => Err(error),
             }
         })
@@ -444,7 +487,7 @@ impl AccessControl {
 
     /// Waits for the request that asks the servers for this token, so that its answer is cached. If there is none, makes
     /// later requests wait for this one. While no server answers, nobody waits.
-    async fn await_other_request(&self, key: [u8; 32]) -> Option<Asking<'_>> {
+    async fn await_other_request(&self, key: [u8; 32], wait: Wait) -> Option<Asking<'_>> {
         let mut other = {
             let mut remembered = self.0.remembered.lock();
             if remembered.retry_at.is_some() {
@@ -458,7 +501,7 @@ impl AccessControl {
             other.clone()
         };
         // Nothing is ever sent, so the wait ends with the error of a closed channel.
-        let _ = other.changed().await;
+        let _ = timeout(wait.time_left(), other.changed()).await;
         None
     }
 
@@ -472,22 +515,19 @@ impl AccessControl {
         let reader = reader.clone();
         let secret = secret.to_owned();
         self.0.tasks.spawn("refresh a token", async move {
-            access.ask(&reader, settings, &secret, ANSWER_TIME_MAX).await;
+            access.ask(&reader, settings, &secret, Wait::Brief(ANSWER_TIME_MAX)).await;
         });
     }
 
     /// Asks the servers, and remembers their answer.
-    async fn ask(&self, reader: &impl TokenReader, settings: AccessSettings, secret: &str, within: Duration) -> Lookup {
-        {
-            let mut remembered = self.0.remembered.lock();
-            if remembered.retry_at.is_some_and(|at| clock::now() < at) {
-                return Lookup::Down;
-            }
-            if remembered.retry_at.is_some() {
-                remembered.retry_at = Some(clock::now() + RETRY_AFTER);
-            }
-        }
-        let answer = timeout(within, reader.read_at_servers(self.call(secret, &self.0.datacenter))).await;
+    async fn ask(&self, reader: &impl TokenReader, settings: AccessSettings, secret: &str, wait: Wait) -> Lookup {
+        let call = self.call(secret, &self.0.datacenter);
+        let lookup = match wait {
+            Wait::HeldUntil(_) => reader.hold_and_read(call),
+            Wait::Brief(_) if self.0.remembered.lock().take_turn(clock::now()) => reader.read_at_servers(call),
+            Wait::Brief(_) => return Lookup::Down,
+        };
+        let answer = timeout(wait.time_left(), lookup).await;
         let identity = match answer.unwrap_or(Err(Error::NoServers)) {
             Ok(identity) => identity.or_else(|| anonymous_without_policies(secret)),
             Err(error) if matches!(error.origin(), Error::AclNotFound(_)) => None,
@@ -559,6 +599,14 @@ mod tests {
             })
         }
 
+        fn hold_and_read(&self, call: ResolveToken) -> TokenLookup<'_> {
+            self.read_at_servers(call)
+        }
+
+        fn hold_time(&self) -> Option<Duration> {
+            Some(ANSWER_TIME_MAX)
+        }
+
         fn knows_servers(&self) -> bool {
             true
         }
@@ -613,7 +661,7 @@ mod tests {
         for (default, expected) in [(DefaultPolicy::Allow, true), (DefaultPolicy::Deny, false)] {
             let access = access(default, Duration::from_secs(30));
             let mut state = Store::default();
-            assert!(matches!(access.resolve(&state, ""), Err(Error::AclNotFound(_))), "a server without the state");
+            assert!(matches!(access.resolve(&state, ""), Err(Error::TokenUnresolved)), "a server without the state");
             state.apply(1, WallTime::from_micros(1), crate::testing::set("a", "b"));
             let token = access.resolve(&state, "").expect("no token").expect("access control");
             assert_eq!(token.allows(Resource::Key, "a", Access::Write), expected, "{default:?}");

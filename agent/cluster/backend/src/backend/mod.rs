@@ -143,6 +143,7 @@ impl Backend {
     #[must_use]
     pub fn for_console(mut self) -> Self {
         self.router.serves_console = true;
+        self.router.holds_lookups = false;
         self
     }
 

@@ -35,7 +35,7 @@ impl Backend {
     pub async fn offer_token(&self, secret: &str) {
         let offers = self.shared.token_offers.lock().clone();
         let Some(offers) = offers.filter(|offers| !offers.is_closed()) else { return };
-        if secret.is_empty() || self.authorizer().await.is_ok() || self.servers().count() == 0 {
+        if secret.is_empty() || self.authorizer_without_hold().await.is_ok() || self.servers().count() == 0 {
             return;
         }
         let (done, tried) = oneshot::channel();

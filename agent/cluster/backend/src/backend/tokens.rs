@@ -44,6 +44,11 @@ impl Backend {
         self.router.authorizer().await
     }
 
+    /// Like [`Self::authorizer`], but does not wait for the end of an outage.
+    pub async fn authorizer_without_hold(&self) -> Result<Arc<Authorizer>, Error> {
+        self.router.without_held_lookups().authorizer().await
+    }
+
     /// Returns a backend with the permissions of a token. An empty secret stands for a client without a token.
     pub fn with_token(&self, secret: &str) -> Self {
         let identity = if secret.is_empty() { Identity::NoToken } else { Identity::Token(secret.into()) };

@@ -56,7 +56,7 @@ impl Collector {
 
     /// Lists the conditions of the datacenter, as far as the router's token may see them.
     pub(crate) async fn list(&self, router: &Router, is_local_caller: bool) -> Result<Conditions, Error> {
-        let mut list = match router.authorizer().await {
+        let mut list = match router.without_held_lookups().authorizer().await {
             Ok(token) if router.is_server() => self.table(Some(&token)),
             Ok(token) => read_at_server(router, &token).await,
             Err(error) if is_local_caller && (error.is_token_unresolved() || !router.knows_servers()) => {

@@ -57,6 +57,9 @@ pub enum Error {
     /// more than `ACL not found`.
     #[error("{}", .0.as_deref().unwrap_or(ACL_NOT_FOUND))]
     AclNotFound(Option<Box<str>>),
+    /// The token may be valid, but no server that could tell has answered. Nothing changed, and a retry is safe.
+    #[error("{UNRESOLVED}, since none with the ACLs answers this agent: try again later")]
+    TokenUnresolved,
     /// This agent has sent as many requests as it may (`limits.rpc_rate`). Nothing changed.
     #[error("RPC rate limit exceeded")]
     RateExceeded,
@@ -74,14 +77,10 @@ pub enum Error {
 impl Error {
     pub const UNKNOWN_TOKEN: Self = Self::AclNotFound(None);
 
-    /// A token that may be valid, but that no server could be asked about.
-    pub(crate) fn unresolved_token() -> Self {
-        Self::AclNotFound(Some(format!("{UNRESOLVED}, since none answers this agent: {ACL_NOT_FOUND}").into()))
-    }
-
+    /// Whether no server could be asked about the token, also if `acl.down_policy` has made a denial of that.
     pub fn is_token_unresolved(&self) -> bool {
-        match self {
-            Self::AclNotFound(Some(text)) => text.starts_with(UNRESOLVED),
+        match self.origin() {
+            Self::TokenUnresolved => true,
             Self::PermissionDenied(denial) => denial.cause().starts_with(UNRESOLVED),
             _ => false,
         }
@@ -125,7 +124,12 @@ impl Error {
     pub fn is_outage(&self) -> bool {
         matches!(
             self.origin(),
-            Self::NoLeader | Self::NoServers | Self::NotLeader | Self::OutcomeUnknown(_) | Self::Unreachable(_)
+            Self::NoLeader
+                | Self::NoServers
+                | Self::NotLeader
+                | Self::TokenUnresolved
+                | Self::OutcomeUnknown(_)
+                | Self::Unreachable(_)
         )
     }
 

@@ -5,7 +5,7 @@ use std::fmt::Display;
 use agent_rpc::{Error as CallError, RefusalCode, Unsent};
 use shared_acl::Denial;
 
-use crate::requests::{ACL_NOT_FOUND, Error, Throttled};
+use crate::requests::{ACL_NOT_FOUND, Error, Throttled, UNRESOLVED};
 
 /// Consul's servers put this prefix before an error, once for each agent that the error has passed.
 const PASSED: &str = "rpc error making call: ";
@@ -88,6 +88,7 @@ pub(crate) fn classify_remote_error(error: Error) -> AttemptError {
         | Error::Throttled(_)
         | Error::PermissionDenied(_)
         | Error::AclNotFound(_)
+        | Error::TokenUnresolved
         | Error::Remote(_) => AttemptError::Permanent(error),
     }
 }
@@ -108,6 +109,8 @@ pub(crate) fn classify_consul_error(text: &str) -> AttemptError {
         "RPC rate limit exceeded" => Error::RateExceeded,
         _ if let Some(denial) = Denial::parse(reason) => denial.into(),
         _ if let Some(throttled) = Throttled::parse(reason) => throttled.into(),
+        // 0.7.0 ends this text with `ACL not found`.
+        _ if reason.starts_with(UNRESOLVED) => Error::TokenUnresolved,
         // Since Consul 1.15, a cause precedes the text `ACL not found`.
         _ if reason.contains(ACL_NOT_FOUND) => Error::AclNotFound(Some(reason.into())),
         // The server could not reach the leader, or did not begin the write.

@@ -48,6 +48,8 @@ pub struct Router {
     pub(crate) senders_cluster: Option<Uuid>,
     /// The requests come from the console, so the servers leave them out of their list of the heaviest callers.
     pub(crate) serves_console: bool,
+    /// Whether the lookup of a token waits out a short outage. Callers that report outages get the error at once.
+    pub(crate) holds_lookups: bool,
     pub(crate) waiter: Waiter,
 }
 
@@ -88,6 +90,7 @@ impl Router {
             serves_own_port: false,
             senders_cluster: None,
             serves_console: false,
+            holds_lookups: true,
             waiter: Waiter::Caller,
         };
         if router.is_server() {

@@ -2,27 +2,38 @@
 //! datacenter. Also gives `acl` its way to read tokens there.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use agent_store::query::AclIdentity;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use shared_acl::Authorizer;
+use tokio::time::sleep;
 
 use crate::acl::identity::{Identity, Permissions, Resolved};
-use crate::acl::resolver::{TokenLookup, TokenReader};
+use crate::acl::resolver::{ANSWER_TIME_MAX, TokenLookup, TokenReader};
 use crate::requests::calls::acl::ResolveToken;
 use crate::requests::{ACL_DISABLED, AttemptError, Credentials, Error, ReadOptions};
 use crate::routing::reading::Reading;
 use crate::routing::router::{Router, Waiter};
+use crate::routing::server_pool::hold_time_max;
 use crate::server::LocalServer;
 
-/// How many servers are asked for a token before a client goes by `acl.down_policy`.
+/// How many servers are asked in a lookup that is not held.
 const ATTEMPTS_MAX: usize = 3;
+/// The pause of a held lookup after no server of the primary datacenter has answered.
+const PRIMARY_RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 impl Router {
     pub(crate) fn with_identity(&self, identity: Identity) -> Self {
         let mut router = self.clone();
         router.identity = identity;
+        router
+    }
+
+    pub(crate) fn without_held_lookups(&self) -> Self {
+        let mut router = self.clone();
+        router.holds_lookups = false;
         router
     }
 
@@ -145,13 +156,26 @@ impl Router {
         self.access().resolve_by_servers(self, secret)
     }
 
-    async fn read_at_primary(&self, call: ResolveToken) -> Result<Option<Arc<AclIdentity>>, Error> {
-        let reply = self.in_primary()?.call(call, ReadOptions::STALE).await;
+    /// Asks each server of the primary datacenter. A held lookup repeats that while gossip lists one that is silent.
+    async fn read_at_primary(&self, call: ResolveToken, is_held: bool) -> Result<Option<Arc<AclIdentity>>, Error> {
+        let primary = self.in_primary()?;
+        let reply = loop {
+            match primary.call(call.clone(), ReadOptions::STALE).await {
+                Err(Error::Unreachable(_)) if is_held => sleep(PRIMARY_RETRY_PAUSE).await,
+                reply => break reply,
+            }
+        };
         reply.map(|reply| reply.answer).map_err(|error| match error {
             Error::Remote(_) if !matches!(error.origin(), Error::NoLeader | Error::Unreachable(_)) => error,
             Error::RateExceeded => error,
             _ => Error::NoServers,
         })
+    }
+
+    /// Routes the lookup as any other read of a client.
+    async fn read_as_request(&self, call: ResolveToken) -> Result<Option<Arc<AclIdentity>>, Error> {
+        let reply = self.call(call, ReadOptions::STALE).await;
+        reply.map(|reply| reply.answer).map_err(|error| if error.is_outage() { Error::NoServers } else { error })
     }
 
     /// Asks one server after the other.
@@ -176,7 +200,21 @@ impl TokenReader for Router {
     }
 
     fn read_at_servers(&self, call: ResolveToken) -> TokenLookup<'_> {
-        if self.is_secondary() { self.read_at_primary(call).boxed() } else { self.read_at_any_server(call).boxed() }
+        if self.is_secondary() {
+            self.read_at_primary(call, false).boxed()
+        } else {
+            self.read_at_any_server(call).boxed()
+        }
+    }
+
+    fn hold_and_read(&self, call: ResolveToken) -> TokenLookup<'_> {
+        if self.is_secondary() { self.read_at_primary(call, true).boxed() } else { self.read_as_request(call).boxed() }
+    }
+
+    fn hold_time(&self) -> Option<Duration> {
+        // A server gives up before the client whose request it has.
+        let time = if self.is_server() { ANSWER_TIME_MAX } else { hold_time_max(&self.options) };
+        (self.holds_lookups && !self.lacks_certificate()).then_some(time)
     }
 
     fn knows_servers(&self) -> bool {

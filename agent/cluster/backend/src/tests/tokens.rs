@@ -157,7 +157,7 @@ async fn the_rate_limit_does_not_extend_a_remembered_token() {
 }
 
 const DOWN: &str = "Permission denied: no server resolves the token, and acl.down_policy is deny";
-const UNRESOLVED: &str = "no server resolves the token, since none answers this agent: ACL not found";
+const UNRESOLVED: &str = "no server resolves the token, since none with the ACLs answers this agent: try again later";
 
 #[tokio::test]
 async fn a_client_without_servers_goes_by_its_down_policy() {
@@ -234,6 +234,18 @@ async fn only_an_outage_brings_in_the_down_policy() {
         *cluster.error.lock() = None;
     }
     cluster.server.end().await;
+}
+
+#[test]
+fn an_unresolved_token_stays_one_on_both_wires_and_from_the_previous_release() {
+    let previous = Error::AclNotFound(Some("no server resolves the token, since none answers: ACL not found".into()));
+    for sent in [Error::TokenUnresolved, previous] {
+        let by_consul_rpc = crate::requests::classify_consul_error(&sent.to_string()).error().clone();
+        let by_own_rpc = Response::from(sent).into_result().map(drop).expect_err("a failure");
+        for error in [by_consul_rpc, by_own_rpc] {
+            assert!(error.is_token_unresolved() && error.is_outage() && !error.is_denied(), "{error:?}");
+        }
+    }
 }
 
 #[tokio::test]

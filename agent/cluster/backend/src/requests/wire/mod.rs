@@ -24,7 +24,7 @@ use uuid::Uuid;
 
 use crate::requests::rows::KnownRows;
 use crate::requests::{
-    Consistency, ETag, Error, Execution, HOPS_MAX, PeerSelector, RaftPeers, ReadOptions, Reuse, Throttled,
+    Consistency, ETag, Error, Execution, HOPS_MAX, PeerSelector, RaftPeers, ReadOptions, Reuse, Throttled, UNRESOLVED,
 };
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -120,7 +120,7 @@ pub(crate) enum Response {
     Failed {
         hops: u8,
         error: WireError,
-        /// The cause of a denial, or the longer text of `AclNotFound`.
+        /// The cause of a denial, the longer text of `AclNotFound`, or the mark of an unresolved token.
         #[serde(default, skip_serializing_if = "String::is_empty")]
         cause: String,
         /// The kind of rate limit that has refused the request.
@@ -268,6 +268,7 @@ impl From<Error> for Response {
         let cause = match &error {
             Error::PermissionDenied(denial) => denial.cause().to_owned(),
             Error::AclNotFound(Some(text)) => text.to_string(),
+            Error::TokenUnresolved => UNRESOLVED.to_owned(),
             _ => String::new(),
         };
         let error = match error {
@@ -278,7 +279,7 @@ impl From<Error> for Response {
             Error::WriteIdRefused => WireError::WriteIdRefused,
             Error::Refused(text) => WireError::Refused(text),
             Error::RefusedForGood(text) => WireError::RefusedForGood(text),
-            Error::NoPath | Error::Throttled(_) => WireError::Refused(error.to_string()),
+            Error::NoPath | Error::Throttled(_) | Error::TokenUnresolved => WireError::Refused(error.to_string()),
             Error::TooManyWaiting(limit) => WireError::TooManyWaiting(u64::try_from(limit).unwrap_or(u64::MAX)),
             Error::PermissionDenied(_) => WireError::PermissionDenied,
             Error::AclNotFound(_) => WireError::AclNotFound,
@@ -293,6 +294,8 @@ impl From<Error> for Response {
 /// The error of another agent, wrapped once for each agent that it passed.
 fn remote_error(hops: u8, error: WireError, cause: &str) -> Error {
     let error = match error {
+        // 0.7.0 sends this error as an unknown token.
+        WireError::Refused(_) | WireError::AclNotFound if cause.starts_with(UNRESOLVED) => Error::TokenUnresolved,
         WireError::NoLeader => Error::NoLeader,
         WireError::NoServers => Error::NoServers,
         WireError::NotLeader => Error::NotLeader,
