@@ -224,7 +224,7 @@ impl Syncer {
         let mut reply = match reply {
             // Write the changes even though the comparison was denied: the token of the waiting request may work where
             // the agent's does not.
-            Err(error) if is_awaited && error.is_denied() => return self.push().await.and(Err(error.into())),
+            Err(error) if is_awaited && concerns_token(&error) => return self.push().await.and(Err(error.into())),
             reply => reply?,
         };
         if reply.answer.is_none() {
@@ -291,7 +291,7 @@ impl Syncer {
                         log_written(write);
                         self.has_written = true;
                     }
-                    Err(error) if error.is_denied() => self.block(write, error).await,
+                    Err(error) if concerns_token(&error) => self.block(write, error).await,
                     // A refusal concerns only its entry, unless it shows that another host has this node.
                     Err(error) if matches!(error.origin(), Error::Refused(_)) && !self.is_of_other_host(write) => {
                         refused = Some(failure_of(write, error))
@@ -421,6 +421,11 @@ impl Syncer {
     fn stagger(&mut self, span: Duration) -> Duration {
         span + span.mul_f64(self.rng.random())
     }
+}
+
+/// Whether a request has failed for its token alone, so that entries with other tokens may still be written.
+fn concerns_token(error: &Error) -> bool {
+    error.is_denied() || error.is_token_unresolved()
 }
 
 /// The entry that a write was made for.
