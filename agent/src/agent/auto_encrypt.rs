@@ -125,9 +125,10 @@ enum Failure {
     Install(#[from] LoadError),
 }
 
-/// The reason to request another certificate.
+/// The reason to request a certificate.
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum Trigger {
-    /// The certificate is old, or no longer from the active root.
+    /// The certificate is missing, old, or no longer from the active root.
     Due,
     /// No server answers, possibly because all of them refuse the certificate.
     Unanswered,
@@ -165,7 +166,7 @@ impl Client {
     }
 
     async fn run(&self) {
-        let mut signed = self.obtain().await;
+        let mut signed = self.obtain(Trigger::Due).await;
         info!(target: "agent.auto_config", "automatically upgraded to TLS");
         loop {
             signed = self.renew(&signed).await;
@@ -173,7 +174,7 @@ impl Client {
         }
     }
 
-    /// Waits until the certificate needs a successor, and returns that. An outage that ends by itself renews nothing,
+    /// Waits until the certificate needs a successor, and returns that. It stops asking when an outage ends by itself,
     /// so that the returning servers do not have to sign for all clients.
     async fn renew(&self, signed: &SignedResponse) -> SignedResponse {
         let due = ca::renewal_time(&signed.issued_cert, clock::wall());
@@ -181,8 +182,8 @@ impl Client {
         loop {
             let trigger = self.next_trigger(root, due).await;
             tokio::select! {
-                renewed = self.obtain() => return renewed,
-                () = self.until_accepted(root), if matches!(trigger, Trigger::Unanswered) => {
+                renewed = self.obtain(trigger) => return renewed,
+                () = self.until_accepted(root), if trigger == Trigger::Unanswered => {
                     conditions::clear(Kind::AgentToken, CONDITION_SUBJECT);
                 }
             }
@@ -190,29 +191,17 @@ impl Client {
     }
 
     /// Requests a certificate with the agent's own token, and retries until a server has signed one.
-    async fn obtain(&self) -> SignedResponse {
-        let mut offers = self.backend.accept_token_offers();
+    async fn obtain(&self, trigger: Trigger) -> SignedResponse {
         let mut tokens = self.backend.agent_tokens().subscribe();
+        let mut retry_at = clock::now();
         let mut failures = 0;
         loop {
-            let address = self.servers().await[0];
-            match self.request(address, &self.backend.with_agent_token().secret()).await {
-                Ok(signed) => {
-                    conditions::clear(Kind::AgentToken, CONDITION_SUBJECT);
-                    return signed;
-                }
-                Err(Failure::Refused(error)) if is_denial(&error) => {
-                    let evidence = || format!("the servers refuse to sign its certificate: {error}");
-                    conditions::set(Kind::AgentToken, CONDITION_SUBJECT, evidence);
-                    error!(name: EXPLAINED, target: "agent.auto_config", addr = %address, %error, "AutoEncrypt.Sign RPC failed");
-                }
-                Err(error) => {
-                    error!(target: "agent.auto_config", addr = %address, %error, "AutoEncrypt.Sign RPC failed")
-                }
+            self.until_servers().await;
+            let mut offers = self.backend.accept_token_offers();
+            if trigger == Trigger::Unanswered {
+                // Servers that have just returned get the time to accept the present certificate.
+                retry_at = retry_at.max(clock::now() + OUTAGE_PAUSE.mul_f64(2.0 + random_share()));
             }
-            metrics::counter!("quorate.tls.auto_encrypt_failed").increment(1);
-            failures += 1;
-            let retry_at = clock::now() + backoff(FIRST_PAUSE, PAUSE_MAX, failures).mul_f64(0.5 + random_share() / 2.0);
             loop {
                 tokio::select! {
                     () = sleep(retry_at.since(clock::now())) => break,
@@ -220,11 +209,21 @@ impl Client {
                     Some(offer) = offers.recv() => self.request_with(offer).await,
                 }
             }
+            let Some(&address) = self.servers().first() else { continue };
+            match self.request(address, &self.backend.with_agent_token().secret()).await {
+                Ok(signed) => {
+                    conditions::clear(Kind::AgentToken, CONDITION_SUBJECT);
+                    return signed;
+                }
+                Err(failure) => report(&failure, address, trigger),
+            }
+            failures += 1;
+            retry_at = clock::now() + backoff(FIRST_PAUSE, PAUSE_MAX, failures).mul_f64(0.5 + random_share() / 2.0);
         }
     }
 
     async fn request_with(&self, offer: TokenOffer) {
-        for address in self.servers().await.into_iter().take(OFFER_ATTEMPTS_MAX) {
+        for address in self.servers().into_iter().take(OFFER_ATTEMPTS_MAX) {
             let Err(error) = self.request(address, &offer.secret).await else {
                 return info!(target: "agent.auto_config", "got a certificate with the token of a request");
             };
@@ -235,27 +234,30 @@ impl Client {
         }
     }
 
-    /// Waits for at least one live server, and returns the addresses of all, starting with a random one. Also waits
-    /// while this client holds off from another cluster, which may run on those addresses and must not get its token.
-    async fn servers(&self) -> Vec<SocketAddr> {
+    async fn until_servers(&self) {
         let mut members = self.lan.members();
         let mut identity = self.lan.identity();
-        loop {
-            let holds_off = matches!(identity.borrow_and_update().decision, Decision::Wait | Decision::Refuse(_));
-            let all = members.borrow_and_update().clone();
-            let servers = all.iter().filter_map(ConsulServer::from_member).filter(ConsulServer::is_alive);
-            let mut addresses: Vec<_> = servers.filter_map(|server| server.rpc_socket()).collect();
-            if !addresses.is_empty() && !holds_off {
-                let first = (random_share() * addresses.len() as f64) as usize;
-                addresses.rotate_left(first);
-                return addresses;
-            }
+        while self.servers().is_empty() {
             tokio::select! {
                 Ok(()) = members.changed() => {}
                 Ok(()) = identity.changed() => {}
                 else => std::future::pending::<()>().await,
             }
         }
+    }
+
+    /// Returns the addresses of the live servers, starting with a random one. There are none while this client holds
+    /// off from another cluster, which may run on those addresses and must not get its token.
+    fn servers(&self) -> Vec<SocketAddr> {
+        if matches!(self.lan.identity().borrow().decision, Decision::Wait | Decision::Refuse(_)) {
+            return Vec::new();
+        }
+        let members = self.lan.members().borrow().clone();
+        let servers = members.iter().filter_map(ConsulServer::from_member).filter(ConsulServer::is_alive);
+        let mut addresses: Vec<_> = servers.filter_map(|server| server.rpc_socket()).collect();
+        let first = (random_share() * addresses.len() as f64) as usize;
+        addresses.rotate_left(first);
+        addresses
     }
 
     async fn request(&self, address: SocketAddr, token: &str) -> Result<SignedResponse, Failure> {
@@ -327,6 +329,25 @@ impl Client {
         // with which the leader signed this certificate.
         Ok(reply.answer.active_root_id != root
             && agent_ca::roots(&self.backend, ReadOptions::default()).await?.answer.active_root_id != root)
+    }
+}
+
+fn report(failure: &Failure, address: SocketAddr, trigger: Trigger) {
+    metrics::counter!("quorate.tls.auto_encrypt_failed").increment(1);
+    let is_explained = match failure {
+        Failure::Refused(error) if is_denial(error) => {
+            let evidence = || format!("the servers refuse to sign its certificate: {error}");
+            conditions::set(Kind::AgentToken, CONDITION_SUBJECT, evidence);
+            true
+        }
+        // An outage has a condition of its own.
+        Failure::Call(_) => trigger == Trigger::Unanswered,
+        _ => false,
+    };
+    if is_explained {
+        error!(name: EXPLAINED, target: "agent.auto_config", addr = %address, error = %failure, "AutoEncrypt.Sign RPC failed");
+    } else {
+        error!(target: "agent.auto_config", addr = %address, error = %failure, "AutoEncrypt.Sign RPC failed");
     }
 }
 

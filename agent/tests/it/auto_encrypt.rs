@@ -142,7 +142,9 @@ fn a_client_gets_a_certificate_from_reinstalled_servers_and_none_for_an_outage()
     for seconds in [0, 10, 90] {
         std::thread::sleep(Duration::from_secs(5));
         let old = saved(dir.path());
-        restart_all(&mut servers);
+        servers.iter_mut().for_each(|server| drop(server.stop(Signal::KILL)));
+        std::thread::sleep(Duration::from_secs(seconds));
+        servers.iter_mut().for_each(Agent::start_again);
         wait_until_served(&client.http());
         throughout(Duration::from_secs(15), "the same certificate", || saved(dir.path()), |now| *now == old);
 
