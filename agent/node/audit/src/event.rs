@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use agent_backend::Error;
 use agent_runtime::clock;
 use serde::Serialize;
 use serde_json::{Map, Value};
@@ -49,6 +50,10 @@ impl Request {
 
     pub fn rpc(method: &str, peer: SocketAddr) -> Self {
         Self { kind: "RPCEvent", ..Self::http(RPC, method, peer, "", "") }
+    }
+
+    pub(crate) fn is_read(&self) -> bool {
+        self.operation == "GET"
     }
 
     /// Adds a parameter. Only the first value of a name is logged, since that is the one which the API uses.
@@ -116,18 +121,19 @@ struct Response {
 }
 
 impl Event {
-    /// Describes a request and its caller. `authorizer` is None for a token that could not be resolved.
-    pub(crate) fn new(authorizer: Option<&Authorizer>, has_acls: bool, request: Request) -> Self {
+    /// Describes a request and its caller.
+    pub(crate) fn new(authorizer: Result<&Authorizer, &Error>, has_acls: bool, request: Request) -> Self {
         let unnamed = |description: &str| Auth { description: description.to_owned(), ..Auth::default() };
         let auth = match authorizer.map(Authorizer::token) {
-            Some(Some(token)) => Auth {
+            Ok(Some(token)) => Auth {
                 accessor_id: token.accessor.clone(),
                 description: token.description.clone(),
                 create_time: (token.create_time > 0).then(|| WallTime::from_micros(token.create_time)),
             },
-            Some(None) if has_acls => unnamed("agent recovery token, or acl.down_policy"),
-            Some(None) => unnamed("ACLs are disabled"),
-            None => unnamed("unknown token"),
+            Ok(None) if has_acls => unnamed("agent recovery token, or acl.down_policy"),
+            Ok(None) => unnamed("ACLs are disabled"),
+            Err(error) if error.is_token_unresolved() => unnamed("unresolved token"),
+            Err(_) => unnamed("unknown token"),
         };
         Self { request_id: Uuid::new_v4(), version: "1", r#type: request.kind, auth, request }
     }

@@ -54,8 +54,10 @@ impl Audit {
     /// Writes the first line of a request. `caller` has the token of that request.
     pub fn begin<'a>(&'a self, caller: &'a Backend, request: Request) -> BoxFuture<'a, Pending> {
         async move {
-            let authorizer = caller.authorizer().await;
-            let event = Box::new(Event::new(authorizer.as_deref().ok(), caller.has_access_control(), request));
+            // A change that outlasts an outage needs its author. A read may be the one that reports the outage.
+            let authorizer =
+                if request.is_read() { caller.authorizer_without_hold().await } else { caller.authorizer().await };
+            let event = Box::new(Event::new(authorizer.as_deref(), caller.has_access_control(), request));
             self.write(event.line(None, &[]));
             Pending { audit: self.clone(), event, status: ABANDONED, changes: Arc::default() }
         }

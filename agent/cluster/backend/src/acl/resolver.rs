@@ -123,13 +123,16 @@ struct Remembered {
     /// Set after no server has answered: the time at which a request asks the servers again.
     retry_at: Option<Moment>,
     /// The tokens for which a request asks the servers now. Each channel closes when that request has its answer.
-    asked: HashMap<[u8; 32], watch::Receiver<()>>,
+    asked: HashMap<AskedToken, watch::Receiver<()>>,
 }
+
+/// The digest of a secret, and whether its lookup is held. A brief lookup must not wait for a held one.
+type AskedToken = ([u8; 32], bool);
 
 /// Keeps a token in [`Remembered::asked`] until it is dropped.
 struct Asking<'a> {
     remembered: &'a Mutex<Remembered>,
-    key: [u8; 32],
+    key: AskedToken,
     _done: watch::Sender<()>,
 }
 
@@ -488,6 +491,7 @@ impl AccessControl {
     /// Waits for the request that asks the servers for this token, so that its answer is cached. If there is none, makes
     /// later requests wait for this one. While no server answers, nobody waits.
     async fn await_other_request(&self, key: [u8; 32], wait: Wait) -> Option<Asking<'_>> {
+        let key = (key, matches!(wait, Wait::HeldUntil(_)));
         let mut other = {
             let mut remembered = self.0.remembered.lock();
             if remembered.retry_at.is_some() {
@@ -501,7 +505,7 @@ impl AccessControl {
             other.clone()
         };
         // Nothing is ever sent, so the wait ends with the error of a closed channel.
-        let _ = timeout(wait.time_left(), other.changed()).await;
+        let _ = other.changed().await;
         None
     }
 
