@@ -64,7 +64,7 @@ impl Visit {
     /// Resolves the token in this agent's datacenter, so that a revocation counts also while a remote one is down.
     async fn new(backend: &Backend) -> Result<Self, Error> {
         let authorizer = if backend.is_remote() {
-            backend.in_own_datacenter().authorizer().boxed().await.ok()
+            backend.in_own_datacenter().authorizer_without_hold().boxed().await.ok()
         } else {
             Some(backend.authorizer().await?)
         };
