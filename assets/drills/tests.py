@@ -241,10 +241,10 @@ class Neighbours(unittest.TestCase):
                 found = self.complaints(self.USUAL, replace(self.USUAL, **{name: failure}), judges_time=judges_time)
                 self.assertEqual(found, [f"FAILED requests: {name}"])
 
-    def test_a_quick_run_judges_log_and_memory_but_no_time(self) -> None:
+    def test_a_quick_run_judges_only_the_log_of_the_figures(self) -> None:
         costly = replace(self.beside(scenes.READS, sample((1000, 9))), figures=limits.Figures(5000, 101, 51))
         self.assertEqual(self.complaints(costly), ["DELAYED: reads", "MORE than Consul: log, CPU, memory"])
-        self.assertEqual(self.complaints(costly, judges_time=False), ["MORE than Consul: log, memory"])
+        self.assertEqual(self.complaints(costly, judges_time=False), ["MORE than Consul: log"])
 
     def test_drill_fails_if_it_could_compare_nothing(self) -> None:
         usual = neighbours.Outcome([self.USUAL])

@@ -1,7 +1,7 @@
 """Compares what a phase has cost Quorate with what it has cost Consul."""
 
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -15,6 +15,7 @@ TOLERATED_SHARES = {DOMAIN_DNS: 0.01, RECURSOR_DNS: 0.01}
 REPORT_BYTES = 4 << 10
 # Consul logs nothing for a request that hangs. This is room for some lines about each server and each kind of request.
 OUTAGE_REPORT_BYTES = 32 << 10
+FIGURES = LOG, CPU, MEMORY = ("log", "CPU", "memory")
 
 
 class Figures(NamedTuple):
@@ -72,12 +73,12 @@ def report_bytes(other: Outcome) -> int:
 
 
 def larger_figures(
-    ours: Figures, other: Figures, judges_time: bool, factor: int = 1, log_bytes: int = REPORT_BYTES
+    ours: Figures, other: Figures, judged: Sequence[str], factor: int = 1, log_bytes: int = REPORT_BYTES
 ) -> list[str]:
-    """Returns the figures that exceed `factor` times the other's. A log of up to `log_bytes` never does."""
+    """Returns the judged figures that exceed `factor` times the other's. A log of up to `log_bytes` never does."""
     is_larger = {
-        "log": ours.log_bytes > max(other.log_bytes * factor, log_bytes),
-        "CPU": judges_time and ours.cpu_ms > other.cpu_ms * factor,
-        "memory": ours.memory_mib > other.memory_mib * factor,
+        LOG: ours.log_bytes > max(other.log_bytes * factor, log_bytes),
+        CPU: ours.cpu_ms > other.cpu_ms * factor,
+        MEMORY: ours.memory_mib > other.memory_mib * factor,
     }
-    return [name for name in is_larger if is_larger[name]]
+    return [name for name in judged if is_larger[name]]

@@ -10,7 +10,18 @@ from pathlib import Path
 from ..hiccups.faults import lasting
 from ..testbed import CLIENT
 from . import meters
-from .judge import Figures, Outcome, Tally, larger_figures, report_bytes, unanswered_kinds, worse_kinds
+from .judge import (
+    FIGURES,
+    LOG,
+    MEMORY,
+    Figures,
+    Outcome,
+    Tally,
+    larger_figures,
+    report_bytes,
+    unanswered_kinds,
+    worse_kinds,
+)
 from .neighbours import run as neighbours
 from .phases import HEALTHY, PHASES, Phase
 from .plan import FULL, KINDS, SMALL, Size
@@ -72,9 +83,9 @@ def excesses(results: Results, size: Size, phase: str) -> list[str]:
         "GROWS faster than the size": (results.get((SMALL, "Quorate"), {}).get(phase), size.services // SMALL.services),
     }
     # At the small size the programs share the cores.
-    judges_time = size != SMALL
+    judged = (LOG, MEMORY) if size == SMALL else FIGURES
     larger = {
-        text: larger_figures(ours.figures, other.figures, judges_time, factor, report_bytes(other))
+        text: larger_figures(ours.figures, other.figures, judged, factor, report_bytes(other))
         for text, (other, factor) in others.items()
         if ours and other
     }

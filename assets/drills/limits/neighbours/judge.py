@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from ..judge import Figures, Tally, larger_figures
+from ..judge import FIGURES, LOG, Figures, Tally, larger_figures
 from .plan import KINDS
 
 P99_FACTOR_MAX = 2
@@ -90,6 +90,8 @@ def complaints(outcomes: Mapping[str, Outcome | None], judges_time: bool) -> lis
         found.append("FAILED: too few requests for a p99")
     if judges_time and (kinds := delayed_kinds(ours)):
         found.append(f"DELAYED: {', '.join(kinds)}")
-    if theirs and (figures := larger_figures(ours.figures, theirs.figures, judges_time)):
+    # The peak of memory depends on how far uploads overlap, and so on time.
+    judged = FIGURES if judges_time else [LOG]
+    if theirs and (figures := larger_figures(ours.figures, theirs.figures, judged)):
         found.append(f"MORE than Consul: {', '.join(figures)}")
     return found
