@@ -166,6 +166,8 @@ fn a_follower_that_applies_nothing_leaves_discovery_and_tokens_to_the_leader() {
         assert!(has_instance(&own) && last_contact(&own) > 3_000, "{own:?}");
     });
     subscription.wait_for("critical");
+    // The trailing server and the client cache a token for a second, and the feed of `?cached` keeps resolving this one.
+    std::thread::sleep(Duration::from_millis(1_200));
     let check = |agent: &Agent| {
         assert_eq!(token_statuses(agent), [403; 4]);
         assert_eq!(dig(agent, "web.service.consul A"), [""; 0]);
