@@ -161,7 +161,7 @@ fn a_blocked_write_is_tried_again_after_a_reload_a_registration_or_a_new_status(
     let client = client(other.path(), &server, &[acl, &service]);
     let blocked = |text: &str| eventually(text, || client.log(), |log| log.contains(text));
     let expect = |service: &str, expected: Value| {
-        let status = || server.get(&format!("/v1/health/checks/{service}?{ROOT}")).json()[0]["Status"].take();
+        let status = || server.get(&format!("/v1/health/checks/{service}?{ROOT}")).json()[0]["Status"].clone();
         within(Duration::from_secs(2), service, status, |status| *status == expected);
     };
 
