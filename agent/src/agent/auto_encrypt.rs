@@ -174,8 +174,8 @@ impl Client {
         }
     }
 
-    /// Waits until the certificate needs a successor, and returns that. It stops asking when an outage ends by itself,
-    /// so that the returning servers do not have to sign for all clients.
+    /// Waits until the certificate needs a successor, and returns that. It stops asking once a server accepts the
+    /// present one again.
     async fn renew(&self, signed: &SignedResponse) -> SignedResponse {
         let due = ca::renewal_time(&signed.issued_cert, clock::wall());
         let root = &signed.roots.active_root_id;
@@ -263,7 +263,8 @@ impl Client {
     async fn request(&self, address: SocketAddr, token: &str) -> Result<SignedResponse, Failure> {
         let (request, key) = ca::request(&self.subject, &self.dns_names, &self.addresses)?;
         let arguments = StructWriter::default().field("Datacenter", &self.subject.datacenter).field("CSR", &request);
-        let arguments = arguments.field("Token", token);
+        let cluster_id = self.pool.cluster_id().map(|id| id.to_string()).unwrap_or_default();
+        let arguments = arguments.field("Token", token).field("ClusterID", &cluster_id);
         let answer = self.pool.request_certificate(address, arguments.finish()).await?;
         if !answer.error.is_empty() {
             return Err(Failure::Refused(answer.error));

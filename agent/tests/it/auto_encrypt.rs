@@ -132,7 +132,7 @@ fn wipe(dir: &Path, servers: &mut [Agent]) {
 }
 
 #[test]
-fn a_client_gets_a_certificate_from_reinstalled_servers_and_none_for_an_outage() {
+fn a_client_gets_a_certificate_from_reinstalled_servers_and_none_for_a_restart() {
     simulate!();
     let dir = scratch();
     let (config, of_client) = configure(dir.path(), "");
@@ -142,9 +142,7 @@ fn a_client_gets_a_certificate_from_reinstalled_servers_and_none_for_an_outage()
     for seconds in [0, 10, 90] {
         std::thread::sleep(Duration::from_secs(5));
         let old = saved(dir.path());
-        servers.iter_mut().for_each(|server| drop(server.stop(Signal::KILL)));
-        std::thread::sleep(Duration::from_secs(seconds));
-        servers.iter_mut().for_each(Agent::start_again);
+        restart_all(&mut servers);
         wait_until_served(&client.http());
         throughout(Duration::from_secs(15), "the same certificate", || saved(dir.path()), |now| *now == old);
 

@@ -17,6 +17,9 @@ struct Arguments {
     #[serde(rename = "CSR")]
     request: String,
     config: Option<Configuration>,
+    /// The cluster of a Quorate client that asks for its certificate. Empty if it has none yet.
+    #[serde(rename = "ClusterID")]
+    cluster_id: String,
 }
 
 pub(super) async fn configure(_: &Context, mut incoming: Incoming) -> Answered {
@@ -38,13 +41,25 @@ pub(super) async fn sign_intermediate(_: &Context, mut incoming: Incoming) -> An
 pub(super) async fn auto_encrypt(context: &Context, mut incoming: Incoming) -> Answered {
     let refusal = || MethodError::rejected("AutoEncrypt.AllowTLS must be enabled in order to use this endpoint");
     let settings = context.certificates.for_clients().ok_or_else(refusal)?;
-    let Arguments { request, .. } = incoming.take_arguments()?;
+    let Arguments { request, cluster_id, .. } = incoming.take_arguments()?;
+    check_cluster(context, &cluster_id)?;
     let issued =
         incoming.backend.perform(SignLeaf(request.clone())).await.inspect_err(|error| log_refusal(&request, error))?;
     let roots = encode_roots(&agent_ca::roots(&incoming.backend, ReadOptions::default()).await?);
     let out = StructWriter::default().field("IssuedCert", &issued).encoded_field("ConnectCARoots", &roots);
     let out = out.field("ManualCARoots", &settings.manual_roots);
     Ok(out.field("VerifyServerHostname", &settings.verify_server_hostname).finish())
+}
+
+/// Refuses the client of another cluster, whose own servers would not accept a certificate of this one.
+fn check_cluster(context: &Context, named: &str) -> Result<(), MethodError> {
+    let own = context.backend.local_server().and_then(|server| server.store().cluster_id());
+    if named.is_empty() || own.is_some_and(|own| own.to_string() == named) {
+        return Ok(());
+    }
+    Err(MethodError::rejected(format!(
+        "this server is not in the client's cluster {named:.36}: if the client is to move, join it with `agent join`"
+    )))
 }
 
 /// Returns the error for an `auto_encrypt` request from another datacenter. Consul never forwards one: the caller has
