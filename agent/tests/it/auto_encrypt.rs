@@ -155,6 +155,22 @@ fn a_client_gets_a_certificate_from_reinstalled_servers_and_none_for_a_restart()
 }
 
 #[test]
+fn a_client_keeps_its_certificate_when_silent_servers_return() {
+    simulate!();
+    let dir = scratch();
+    let (config, of_client) = configure(dir.path(), "");
+    let servers = start_servers(dir.path(), &config);
+    let client = start_client(dir.path(), "ours", &servers[0], &of_client);
+    wait_until_served(&client.http());
+    let old = saved(dir.path());
+    servers.iter().for_each(|server| server.signal(Signal::STOP));
+    std::thread::sleep(Duration::from_secs(90));
+    servers.iter().for_each(|server| server.signal(Signal::CONT));
+    wait_until_served(&client.http());
+    throughout(Duration::from_secs(15), "the same certificate", || saved(dir.path()), |now| *now == old);
+}
+
+#[test]
 fn a_client_takes_no_certificate_from_servers_of_another_ca() {
     simulate!();
     let dir = scratch();
