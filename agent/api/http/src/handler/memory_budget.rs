@@ -18,7 +18,7 @@ const BYTE_COST: usize = 8;
 const VALUE_COST: usize = 256;
 /// Decoded bodies up to this size are not counted.
 const SMALL_DECODED_BYTES: usize = 256 << 10;
-/// The budget for responses with keys that are rendered as a whole.
+/// The budget for responses with keys that are rendered as a whole, and as much for those that are then compressed.
 const RESPONSES_BYTES_MAX: usize = 32 << 20;
 /// Responses up to this size are not counted.
 const SMALL_RESPONSE_BYTES: usize = 256 << 10;
@@ -30,6 +30,8 @@ pub struct MemoryBudget {
     pub(super) receiving: BodyBudget,
     decoding: Turns,
     sending: Arc<Semaphore>,
+    /// Is held only until the compression, so clients that never read cannot use it up.
+    compressing: Arc<Semaphore>,
 }
 
 impl Default for MemoryBudget {
@@ -38,17 +40,19 @@ impl Default for MemoryBudget {
             receiving: BodyBudget::default(),
             decoding: Turns::new(&DECODED_BODIES),
             sending: Arc::new(Semaphore::new(RESPONSES_BYTES_MAX)),
+            compressing: Arc::new(Semaphore::new(RESPONSES_BYTES_MAX)),
         }
     }
 }
 
 impl MemoryBudget {
-    /// Reserves memory for a response until it is sent. None if that much is not free now.
-    pub(crate) fn try_reserve_response(&self, bytes: usize) -> Option<Reservation> {
+    /// Reserves memory for a response until it is sent or compressed. None if that much is not free now.
+    pub(crate) fn try_reserve_response(&self, bytes: usize, is_gzip: bool) -> Option<Reservation> {
         if bytes <= SMALL_RESPONSE_BYTES {
             return Some(None);
         }
-        Arc::clone(&self.sending).try_acquire_many_owned(u32::try_from(bytes).ok()?).ok().map(Some)
+        let budget = if is_gzip { &self.compressing } else { &self.sending };
+        Arc::clone(budget).try_acquire_many_owned(u32::try_from(bytes).ok()?).ok().map(Some)
     }
 
     /// Waits for the memory of a JSON body's decoded form, and reserves it.
@@ -86,9 +90,9 @@ mod tests {
     #[test]
     fn a_large_response_gets_only_memory_that_is_free() {
         let budget = MemoryBudget::default();
-        assert!(budget.try_reserve_response(RESPONSES_BYTES_MAX + 1).is_none());
-        let _all = budget.try_reserve_response(RESPONSES_BYTES_MAX).expect("the whole budget");
-        assert!(budget.try_reserve_response(SMALL_RESPONSE_BYTES + 1).is_none());
-        assert!(budget.try_reserve_response(SMALL_RESPONSE_BYTES).is_some());
+        assert!(budget.try_reserve_response(RESPONSES_BYTES_MAX + 1, false).is_none());
+        let _all = budget.try_reserve_response(RESPONSES_BYTES_MAX, false).expect("the whole budget");
+        assert!(budget.try_reserve_response(SMALL_RESPONSE_BYTES + 1, false).is_none());
+        assert!(budget.try_reserve_response(SMALL_RESPONSE_BYTES, false).is_some());
     }
 }

@@ -248,6 +248,17 @@ async fn blocking_query_returns_on_a_change_and_at_shutdown() {
 }
 
 #[tokio::test]
+async fn responses_that_nobody_reads_do_not_cost_others_their_gzip() {
+    let mut server = TestServer::new().await;
+    server.context_mut().kv.max_value_size = 1 << 20;
+    assert_eq!(server.put("/v1/kv/large", &"v".repeat(300_000)).await, "true");
+    let _unread = server.api.context.memory.try_reserve_response(32 << 20, false).expect("the whole budget");
+    let response = server.send("GET /v1/kv/?recurse", "", &[("accept-encoding", "gzip")]).await;
+    assert_eq!((response.status, response.header("content-encoding")), (200, "gzip"));
+    server.shut_down().await;
+}
+
+#[tokio::test]
 async fn gzip_is_used_on_request_and_for_non_empty_bodies() {
     let server = TestServer::new().await;
     let check = async |path: &str, asks: &str, expected: &str| {

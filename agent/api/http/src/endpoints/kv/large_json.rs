@@ -40,7 +40,7 @@ pub(crate) async fn respond<I: Send + Sync + 'static, T: Serialize>(
     let render = move |items: &[I]| layout.encode(&document(items));
     let items = Heavy { weight: items.len() * KV_PAIR_BYTES, value: items };
     let bytes: usize = bulk::run(items.weight, || items.value.iter().map(bytes_of).sum()).await;
-    if let Some(memory) = request.context.memory.try_reserve_response(bytes) {
+    if let Some(memory) = request.context.memory.try_reserve_response(bytes, response::accepts_gzip(&request.headers)) {
         let json = bulk::run(bytes, || render(&items.value)).await?;
         return Ok(response::json_body(Body::from(Bytes::from_owner(Reserved { json, _memory: memory }))));
     }
