@@ -76,6 +76,9 @@ limits! {
         "wait their turn, and get 429 if they stall in it";
     QUICK_BODIES = "quick-bodies", Mebibytes(32), "turns for the rest of quick request bodies", "wait their turn";
     SLOW_BODIES = "slow-bodies", Mebibytes(32), "turns for the rest of slow request bodies", "wait their turn";
+    // Each takes three times its size, and other writes wait behind it in the log.
+    LARGE_VALUES = "large-values", Mebibytes(16), "values over 64 KiB that are being written to the agent's datacenter",
+        "wait their turn";
     DECODED_BODIES = "decoded-bodies", Mebibytes(128), "large JSON bodies in decoded form", "wait their turn";
     LARGE_READS = "large-reads", CoresWithout(0), "reads of over 512 KiB at a time", "wait their turn";
     RENDERINGS = "renderings", CoresWithout(1), "renderings of catalog lists at a time", "wait their turn";

@@ -248,6 +248,23 @@ async fn blocking_query_returns_on_a_change_and_at_shutdown() {
 }
 
 #[tokio::test]
+async fn only_large_values_for_this_datacenter_wait_for_other_large_values() {
+    let mut server = TestServer::new().await;
+    server.context_mut().kv.max_value_size = 1 << 20;
+    let large = "v".repeat(100_000);
+    let others = server.api.context.memory.reserve_value(usize::MAX).await.expect("the whole budget");
+    let passing = async {
+        assert_eq!(server.put("/v1/kv/small", &large[..20_000]).await, "true");
+        assert!(server.put("/v1/kv/large?dc=unknown", &large).await.contains("No path to datacenter"));
+        assert_eq!(server.request("GET /v1/kv/large").await.status, 404);
+        drop(others);
+    };
+    let (written, ()) = tokio::join!(server.put("/v1/kv/large", &large), passing);
+    assert_eq!(written, "true");
+    server.shut_down().await;
+}
+
+#[tokio::test]
 async fn responses_that_nobody_reads_do_not_cost_others_their_gzip() {
     let mut server = TestServer::new().await;
     server.context_mut().kv.max_value_size = 1 << 20;

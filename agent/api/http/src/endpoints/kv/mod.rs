@@ -119,8 +119,13 @@ async fn put(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     let flags = request.number("flags")?.unwrap_or(0);
     let cas = request.number("cas")?;
     let limit = request.context.kv.max_value_size;
+    let body = request.take_body(limit).await?;
+    // A datacenter that hangs must not hold the turns of this one.
+    let is_remote = request.backend.is_remote();
+    let _turn = if is_remote { None } else { request.context.memory.reserve_value(body.len()).await? };
     // Copied, since the body may be a slice of a larger buffer, which the store would keep alive.
-    let value = Bytes::copy_from_slice(&request.take_body(limit).await?);
+    let value = Bytes::copy_from_slice(&body);
+    drop(body);
     let acquire = request.params.get("acquire");
     let command = match (cas, acquire.or(request.params.get("release"))) {
         (Some(index), _) => KvCommand::Cas { key, value, flags, index },
