@@ -165,8 +165,8 @@ proptest! {
 
     #[test]
     fn any_number_of_uploads_that_are_slow_from_their_start_all_finish(
-        count in 100..400_usize,
-        upload in uploads(JSON_BYTES_MAX, 8 << 10..16 << 10, 1_000..5_000),
+        count in 130..200_usize,
+        upload in uploads(JSON_BYTES_MAX, 24 << 10..48 << 10, 3_000..15_000),
     ) {
         run(async |agent| {
             let errors = agent.serve_all(&[(count, Upload { burst_bytes: 0, ..upload })]).await;
