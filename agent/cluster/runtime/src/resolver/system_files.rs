@@ -105,7 +105,7 @@ impl SystemFiles {
             "myhostname" => {
                 let is_localhost = host.split('.').any(|label| label == "localhost");
                 // Such as `_gateway`.
-                let is_special = host.starts_with('_');
+                let is_special = host.starts_with('_') && !host.contains('.');
                 !is_localhost && !is_special && host != self.own_name
             }
             _ => false,
@@ -170,7 +170,7 @@ mod tests {
     #[test]
     fn the_c_library_is_asked_only_where_the_files_name_something_else() {
         let ubuntu = "passwd: files\nhosts:  files mdns4_minimal [NOTFOUND=return] dns myhostname # a\n";
-        let cases: [(&str, &str, &str, Option<&[Source]>); 15] = [
+        let cases: [(&str, &str, &str, Option<&[Source]>); 17] = [
             ("", "", "db.example", Some(&[Files, Dns])),
             ("hosts: dns files", "options rotate timeout:2 single-request-reopen", "db", Some(&[Dns, Files])),
             ("# hosts: ldap\r\nhosts:\tfiles\r\n", "", "db", Some(&[Files])),
@@ -178,6 +178,8 @@ mod tests {
             (ubuntu, "", "printer.LOCAL.", None),
             (ubuntu, "", "own.example", None),
             (ubuntu, "", "app.localhost", None),
+            (ubuntu, "", "_gateway", None),
+            (ubuntu, "", "_db.example", Some(&[Files, Dns])),
             ("hosts: files resolve [!UNAVAIL=return] dns", "", "db", None),
             ("hosts: myhostname files [ NOTFOUND=return ] dns", "", "db", None),
             ("", "options unheard-of", "db", None),
