@@ -17,8 +17,9 @@ from conformance.lookup.judge import KNOWN, Difference, differences
 from lab import programs
 from lab.isolation import isolate
 
-# A run of this many cases meets each known difference.
+# This many cases from the seed 0 meet each known difference.
 COUNT = 200
+UNSTEADY_SHARE_MAX = 0.05
 WITHOUT_ADDRESSES = ("no such host", "i/o timeout", "failure", "no address with a route")
 
 
@@ -56,13 +57,20 @@ def main() -> int:
     isolate()
     cases = {seed: draw_case(seed, args.names) for seed in range(args.seed, args.seed + args.count)}
     outcomes, reasons, verdicts = Counter[str](), Counter[str](), Counter[str]()
+    unsteady = []
     with tempfile.TemporaryDirectory(prefix="lookups-") as directory, ThreadPoolExecutor(args.jobs) as pool:
         go = f"{directory}/lookup"
         build = ["go", "build", "-buildvcs=false", "-o", go]
         subprocess.run(build, cwd=Path(__file__).with_name("go"), env=os.environ | {"CGO_ENABLED": "0"}, check=True)
         misses = pool.submit(scenarios.misses, agent)
-        results = pool.map(partial(compare, agent_program(agent), go_program(go)), cases.values())
+        run = partial(compare, agent_program(agent), go_program(go))
+        results = list(pool.map(run, cases.values()))
         for (seed, case), (theirs, found) in zip(cases.items(), results, strict=True):
+            if not all(it.reasons for it in found):
+                # Beside other cases, a sound name server may miss its time-out of one second.
+                theirs, found = run(case)
+                if all(it.reasons for it in found):
+                    unsteady.append(seed)
             outcomes.update(it if it in WITHOUT_ADDRESSES else "addresses" for it in theirs)
             # A difference that needs several amendments does not show which of them.
             reasons.update(it.reasons[0].manual for it in found if len(it.reasons) == 1)
@@ -71,13 +79,15 @@ def main() -> int:
                 report(seed, case, unexplained)
     for line in misses.result():
         print("DIFF", line)
-    stale = [it for it in KNOWN if not reasons[it.manual] and args.count >= COUNT]
+    stale = [it for it in KNOWN if not reasons[it.manual] and args.seed == 0 and args.count >= COUNT]
     for known in KNOWN:
         print(f"{'STALE' if known in stale else 'KNOWN'} {reasons[known.manual]:4} {known.manual}")
     print("Go's outcomes:", ", ".join(f"{count} {it}" for it, count in outcomes.most_common()))
     same = outcomes.total() - verdicts.total()
     print(f"{same} lookups were the same, {verdicts['explained']} explained, {verdicts['failed']} failed")
-    return 1 if verdicts["failed"] or misses.result() or stale or not outcomes["addresses"] else 0
+    print(f"{len(unsteady)} cases passed only when repeated alone", *unsteady)
+    is_unsteady = len(unsteady) > UNSTEADY_SHARE_MAX * args.count
+    return 1 if verdicts["failed"] or misses.result() or stale or is_unsteady or not outcomes["addresses"] else 0
 
 
 if __name__ == "__main__":

@@ -16,7 +16,7 @@ type Observe = Callable[[Case], list[str]]
 class Known:
     manual: str
     amend: dict[str, str]
-    go: str | None = None
+    go: Sequence[str] = ()
 
 
 KNOWN = [Known(**it) for it in tomllib.loads(Path(__file__).with_name("known.toml").read_text())["difference"]]
@@ -56,7 +56,7 @@ def differences(case: Case, ours: list[str], theirs: list[str], observe_go: Obse
 
     def explain(at: int) -> list[Known]:
         """Tries each reason alone, and then all together."""
-        allowed = [index for index, it in enumerate(applicable) if it.go in (None, theirs[at])]
+        allowed = [index for index, it in enumerate(applicable) if not it.go or theirs[at] in it.go]
         for indexes in *([it] for it in allowed), allowed:
             if agree(case, ours[at], outcomes_after(*indexes)[at]):
                 return [applicable[it] for it in indexes]
