@@ -57,9 +57,9 @@ pub(super) fn parse(text: &str) -> Result<Vec<Node>, TemplateError> {
     let items = lexer::items(text)?.into_iter();
     let mut parser = Parser { items, variables: vec![ROOT.to_owned()], depth: 0, open_ranges: 0 };
     match parser.list()? {
-        (nodes, End::Text) => Ok(nodes),
-        (_, End::End) => Err(TemplateError::Misplaced("end")),
-        (_, End::Else(_)) => Err(TemplateError::Misplaced("else")),
+        (nodes, Terminator::Text) => Ok(nodes),
+        (_, Terminator::End) => Err(TemplateError::Misplaced("end")),
+        (_, Terminator::Else(_)) => Err(TemplateError::Misplaced("else")),
     }
 }
 
@@ -78,7 +78,7 @@ impl Keyword {
 }
 
 /// The item after a list of nodes.
-enum End {
+enum Terminator {
     Text,
     End,
     /// Has the tokens after `else`.
@@ -94,12 +94,12 @@ struct Parser {
 }
 
 impl Parser {
-    fn list(&mut self) -> Result<(Vec<Node>, End), TemplateError> {
+    fn list(&mut self) -> Result<(Vec<Node>, Terminator), TemplateError> {
         let scope = self.variables.len();
         let mut nodes = Vec::new();
         let end = loop {
             let tokens = match self.items.next() {
-                None => break End::Text,
+                None => break Terminator::Text,
                 Some(Item::Action(tokens)) => tokens,
                 Some(Item::Text(text)) => {
                     nodes.push(Node::Text(text));
@@ -107,9 +107,9 @@ impl Parser {
                 }
             };
             nodes.push(match first_word(&tokens) {
-                ("else", rest) => break End::Else(rest.to_vec()),
+                ("else", rest) => break Terminator::Else(rest.to_vec()),
                 ("end" | "break" | "continue", [extra, ..]) => return Err(unexpected(extra)),
-                ("end", _) => break End::End,
+                ("end", _) => break Terminator::End,
                 ("break", _) if self.open_ranges == 0 => return Err(TemplateError::Misplaced("break")),
                 ("continue", _) if self.open_ranges == 0 => return Err(TemplateError::Misplaced("continue")),
                 ("break", _) => Node::Break,
@@ -140,9 +140,9 @@ impl Parser {
         let (body, end) = self.list()?;
         self.open_ranges -= usize::from(is_range);
         let otherwise = match end {
-            End::Text => return Err(TemplateError::UnclosedBlock(keyword.name())),
-            End::End => Vec::new(),
-            End::Else(tokens) => self.otherwise(keyword, &tokens)?,
+            Terminator::Text => return Err(TemplateError::UnclosedBlock(keyword.name())),
+            Terminator::End => Vec::new(),
+            Terminator::Else(tokens) => self.otherwise(keyword, &tokens)?,
         };
         self.variables.truncate(scope);
         self.depth -= 1;
@@ -157,9 +157,9 @@ impl Parser {
             return if is_chained { Ok(vec![self.block(keyword, rest)?]) } else { Err(unexpected(first)) };
         }
         match self.list()? {
-            (nodes, End::End) => Ok(nodes),
-            (_, End::Else(_)) => Err(TemplateError::Misplaced("else")),
-            (_, End::Text) => Err(TemplateError::UnclosedBlock(keyword.name())),
+            (nodes, Terminator::End) => Ok(nodes),
+            (_, Terminator::Else(_)) => Err(TemplateError::Misplaced("else")),
+            (_, Terminator::Text) => Err(TemplateError::UnclosedBlock(keyword.name())),
         }
     }
 
