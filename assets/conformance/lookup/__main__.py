@@ -19,7 +19,6 @@ from lab.isolation import isolate
 
 # This many cases from the seed 0 meet each known difference.
 COUNT = 200
-UNSTEADY_SHARE_MAX = 0.05
 WITHOUT_ADDRESSES = ("no such host", "i/o timeout", "failure", "no address with a route")
 
 
@@ -57,20 +56,13 @@ def main() -> int:
     isolate()
     cases = {seed: draw_case(seed, args.names) for seed in range(args.seed, args.seed + args.count)}
     outcomes, reasons, verdicts = Counter[str](), Counter[str](), Counter[str]()
-    unsteady = []
     with tempfile.TemporaryDirectory(prefix="lookups-") as directory, ThreadPoolExecutor(args.jobs) as pool:
         go = f"{directory}/lookup"
         build = ["go", "build", "-buildvcs=false", "-o", go]
         subprocess.run(build, cwd=Path(__file__).with_name("go"), env=os.environ | {"CGO_ENABLED": "0"}, check=True)
         misses = pool.submit(scenarios.misses, agent)
-        run = partial(compare, agent_program(agent), go_program(go))
-        results = list(pool.map(run, cases.values()))
+        results = pool.map(partial(compare, agent_program(agent), go_program(go)), cases.values())
         for (seed, case), (theirs, found) in zip(cases.items(), results, strict=True):
-            if not all(it.reasons for it in found):
-                # Beside other cases, a sound name server may miss its time-out of one second.
-                theirs, found = run(case)
-                if all(it.reasons for it in found):
-                    unsteady.append(seed)
             outcomes.update(it if it in WITHOUT_ADDRESSES else "addresses" for it in theirs)
             # A difference that needs several amendments does not show which of them.
             reasons.update(it.reasons[0].manual for it in found if len(it.reasons) == 1)
@@ -85,9 +77,7 @@ def main() -> int:
     print("Go's outcomes:", ", ".join(f"{count} {it}" for it, count in outcomes.most_common()))
     same = outcomes.total() - verdicts.total()
     print(f"{same} lookups were the same, {verdicts['explained']} explained, {verdicts['failed']} failed")
-    print(f"{len(unsteady)} cases passed only when repeated alone", *unsteady)
-    is_unsteady = len(unsteady) > UNSTEADY_SHARE_MAX * args.count
-    return 1 if verdicts["failed"] or misses.result() or stale or is_unsteady or not outcomes["addresses"] else 0
+    return 1 if verdicts["failed"] or misses.result() or stale or not outcomes["addresses"] else 0
 
 
 if __name__ == "__main__":
