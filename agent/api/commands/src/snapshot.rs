@@ -204,6 +204,11 @@ struct Unverified {
 
 impl Unverified {
     fn create(path: &Path) -> Result<Self, Output> {
+        // The rename would replace a pipe or a device, or a link such as `/dev/stdout`.
+        let is_special = path.metadata().is_ok_and(|found| !found.is_file() && !found.is_dir());
+        if is_special || path.parent() == Some(Path::new("/dev")) {
+            return Err(write_error(&format!("{} is a pipe or a device; name a regular file", path.display())));
+        }
         let mut name = path.as_os_str().to_owned();
         name.push(format!(".unverified.tmp{}", std::process::id()));
         let unverified = PathBuf::from(name);
@@ -252,4 +257,18 @@ impl Drop for Unverified {
 
 fn write_error(reason: &(impl std::fmt::Display + ?Sized)) -> Output {
     Output::failure(format!("Error writing unverified snapshot file: {reason}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_archive_replaces_only_a_regular_file() {
+        let directory = shared_files::temporary_directory("snapshot").expect("a directory");
+        let socket = directory.path().join("socket");
+        let _listener = std::os::unix::net::UnixListener::bind(&socket).expect("a socket");
+        assert!(Unverified::create(&socket).is_err());
+        assert!(Unverified::create(&directory.path().join("backup.snap")).is_ok());
+    }
 }
