@@ -195,9 +195,14 @@ impl Client {
         let mut tokens = self.backend.agent_tokens().subscribe();
         let mut retry_at = clock::now();
         let mut failures = 0;
+        let mut offers = self.backend.accept_token_offers();
         loop {
-            self.until_servers().await;
-            let mut offers = self.backend.accept_token_offers();
+            // An offer that has arrived during the last request stays queued, unless there is no server to wait for.
+            if self.servers().is_empty() {
+                drop(offers);
+                self.until_servers().await;
+                offers = self.backend.accept_token_offers();
+            }
             if trigger == Trigger::Unanswered {
                 // Servers that have just returned get the time to accept the present certificate.
                 retry_at = retry_at.max(clock::now() + OUTAGE_PAUSE.mul_f64(2.0 + random_share()));
