@@ -195,6 +195,8 @@ fn a_client_takes_no_certificate_from_a_cluster_that_it_does_not_follow() {
     let mut servers = start_servers(dir.path(), &config);
     let client = start_client(dir.path(), "ours", &servers[0], &of_client);
     wait_until_served(&client.http());
+    let cluster_id = dir.path().join("ours/data/cluster-id");
+    eventually("the client knows its cluster", || cluster_id.exists(), |exists| *exists);
     let old = saved(dir.path());
     wipe(dir.path(), &mut servers);
     let home = dir.path().display();

@@ -126,6 +126,8 @@ fn a_client_moves_there_and_back_with_its_registrations() {
     };
     let mut before = Vec::new();
     let mut take_turn = |turn: u16| {
+        // Consul: until a client knows a server, it filters all rows from its own lists.
+        ask("GET /v1/acl/token/self", "");
         assert_eq!(state(), before, "turn {turn}");
         if turn == 0 {
             ask("PUT /v1/agent/token/agent", r#"{"Token": "root"}"#);
