@@ -327,15 +327,19 @@ async fn long_calls_leave_capacity_for_others() {
     let fixture = Fixture::new().await;
     // Each call has a task, as in the agent. One task would poll all of them again whenever its budget ends.
     let mut long = JoinSet::new();
-    for _ in 0..BLOCKING_QUERIES.max() {
-        let pool = fixture.pool.clone();
-        let address = fixture.address;
-        long.spawn(async move { pool.call_long(address, Service::Backend, Bytes::new(), LONG).await });
-    }
-    let all = u32::try_from(BLOCKING_QUERIES.max()).expect("a number");
-    tokio::select! {
-        answer = long.join_next() => panic!("answered before all had begun: {answer:?}"),
-        begun = fixture.begun.acquire_many(all) => begun.expect("all begun").forget(),
+    while long.len() < BLOCKING_QUERIES.max() {
+        // The test has one thread, on which a dial would wait behind all tasks that are ready.
+        let batch = (BLOCKING_QUERIES.max() - long.len()).min(256);
+        for _ in 0..batch {
+            let pool = fixture.pool.clone();
+            let address = fixture.address;
+            long.spawn(async move { pool.call_long(address, Service::Backend, Bytes::new(), LONG).await });
+        }
+        let batch = u32::try_from(batch).expect("a number");
+        tokio::select! {
+            answer = long.join_next() => panic!("answered before all had begun: {answer:?}"),
+            begun = fixture.begun.acquire_many(batch) => begun.expect("all begun").forget(),
+        }
     }
     let other = fixture.ask(Service::Raft, b"other", LONG).await;
     fixture.gate.add_permits(BLOCKING_QUERIES.max());
