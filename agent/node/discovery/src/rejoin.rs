@@ -11,6 +11,8 @@ use agent_runtime::tasks::Tasks;
 use super::backoff::{Backoff, NextAttempt};
 
 const PAUSE_MAX: Duration = Duration::from_secs(30);
+/// The time that a join which has reached the pool gets to finish.
+const JOIN_TIME: Duration = Duration::from_secs(1);
 /// The most attempts once the pause has grown to [`PAUSE_MAX`].
 const ATTEMPTS_MAX: u32 = 20;
 
@@ -32,7 +34,11 @@ async fn retry(gossip: &Gossip, is_server: bool) -> Result<(), ForeignServerErro
     let mut backoff = Backoff::new(PAUSE_MAX, ATTEMPTS_MAX);
     // Stop early if a member has joined this agent, or if `retry_join` has found the pool.
     while gossip.has_nodes_to_rejoin() {
-        match gossip.rejoin().await? {
+        let rejoined = tokio::select! {
+            rejoined = gossip.rejoin() => rejoined?,
+            () = until_reached(gossip) => break,
+        };
+        match rejoined {
             // Give up if the saved members belong to another cluster. A server that was started from a copied data
             // directory has the original's member list. If it kept trying, it could get into that cluster during an
             // outage there.
@@ -55,4 +61,16 @@ async fn retry(gossip: &Gossip, is_server: bool) -> Result<(), ForeignServerErro
         gossip.rejoin_many().await?;
     }
     Ok(())
+}
+
+/// Returns a moment after the pool has been reached in any way. An attempt at a silent address lasts longer than a new
+/// leader waits for the clients, whose nodes it then removes.
+async fn until_reached(gossip: &Gossip) {
+    let mut members = gossip.members();
+    while gossip.has_nodes_to_rejoin() {
+        if members.changed().await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    }
+    tokio::time::sleep(JOIN_TIME).await;
 }
