@@ -6,6 +6,7 @@ use agent_definitions::txn::{self, Transaction};
 use agent_store::command::{KvCommand, TxnOp, TxnOutcome, TxnRead, TxnResult};
 use axum::http::StatusCode;
 use axum::response::Response;
+use futures_util::FutureExt;
 use serde::Serialize;
 use shared_api::prepared_query::BodyMeta;
 use shared_api::txn::{self as api, TxnError};
@@ -38,11 +39,15 @@ pub(super) async fn txn(mut request: ApiRequest) -> Result<Response, ErrorRespon
         (other, _) => other,
     })?;
     let transaction = txn::parse(&body, request.backend.datacenter())?;
+    let bytes = body.len();
     drop(body);
     if request.context.kv.validates_keys {
         transaction.operations.iter().try_for_each(validate_written_key)?;
     }
-    if transaction.is_query { query(&request, transaction).await } else { write(&request, transaction).await }
+    if transaction.is_query {
+        return query(&request, transaction).await;
+    }
+    request.paced(bytes, write(&request, transaction).boxed()).await?
 }
 
 /// Validates the key of an operation that writes one. Reads and deletions take any key, so that a stored key with an

@@ -5,12 +5,13 @@
 
 use std::sync::Arc;
 
-use agent_runtime::limits::{DECODED_BODIES, LARGE_VALUES};
+use agent_runtime::limits::DECODED_BODIES;
 use agent_runtime::turns::{Turn, Turns};
 use tokio::sync::Semaphore;
 
 use super::body_budget::BodyBudget;
 use super::error::Error;
+use super::large_writes::LargeWrites;
 
 /// The estimated bytes of memory that decoding a JSON body takes for each of its bytes (`BYTE_COST`) and for each of
 /// its values (`VALUE_COST`), over all stages from the parser to the command.
@@ -18,8 +19,6 @@ const BYTE_COST: usize = 8;
 const VALUE_COST: usize = 256;
 /// Decoded bodies up to this size are not counted.
 const SMALL_DECODED_BYTES: usize = 256 << 10;
-/// Values up to this size are written without a turn.
-const SMALL_VALUE_BYTES: usize = 64 << 10;
 /// The budget for responses with keys that are rendered as a whole, and as much for those that are then compressed.
 const RESPONSES_BYTES_MAX: usize = 32 << 20;
 /// Responses up to this size are not counted.
@@ -31,7 +30,7 @@ pub(crate) type Reservation = Option<Turn>;
 pub struct MemoryBudget {
     pub(super) receiving: BodyBudget,
     decoding: Turns,
-    writing: Turns,
+    pub(crate) writing: LargeWrites,
     sending: Arc<Semaphore>,
     /// Is held only until the compression, so clients that never read cannot use it up.
     compressing: Arc<Semaphore>,
@@ -42,7 +41,7 @@ impl Default for MemoryBudget {
         Self {
             receiving: BodyBudget::default(),
             decoding: Turns::new(&DECODED_BODIES),
-            writing: Turns::new(&LARGE_VALUES),
+            writing: LargeWrites::default(),
             sending: Arc::new(Semaphore::new(RESPONSES_BYTES_MAX)),
             compressing: Arc::new(Semaphore::new(RESPONSES_BYTES_MAX)),
         }
@@ -61,20 +60,12 @@ impl MemoryBudget {
 
     /// Waits for the memory of a JSON body's decoded form, and reserves it.
     pub(crate) async fn reserve_decoded(&self, body: &[u8]) -> Result<Reservation, Error> {
-        reserve(&self.decoding, decoded_bytes(body), SMALL_DECODED_BYTES).await
+        let bytes = decoded_bytes(body);
+        if bytes <= SMALL_DECODED_BYTES {
+            return Ok(None);
+        }
+        self.decoding.take(bytes).await.map(Some).map_err(Error::no_memory)
     }
-
-    /// Waits for the memory of the copies that writing a value makes, and reserves it.
-    pub(crate) async fn reserve_value(&self, bytes: usize) -> Result<Reservation, Error> {
-        reserve(&self.writing, bytes, SMALL_VALUE_BYTES).await
-    }
-}
-
-async fn reserve(turns: &Turns, bytes: usize, small_bytes: usize) -> Result<Reservation, Error> {
-    if bytes <= small_bytes {
-        return Ok(None);
-    }
-    turns.take(bytes).await.map(Some).map_err(Error::no_memory)
 }
 
 /// Estimates the memory that a JSON body takes once it is decoded. Values are counted by their punctuation, so

@@ -5,6 +5,7 @@ mod body_budget;
 mod check_and_set;
 pub mod context;
 pub(crate) mod error;
+mod large_writes;
 pub(crate) mod layout;
 pub(crate) mod memory_budget;
 pub(crate) mod params;

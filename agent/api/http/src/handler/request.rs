@@ -11,6 +11,7 @@ use agent_cache::CacheControl;
 use axum::body::{Body, Bytes};
 use axum::http::Method;
 use axum::http::header::{CACHE_CONTROL, CONTENT_LENGTH, HeaderMap};
+use futures_util::future::BoxFuture;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use parking_lot::Mutex;
 use shared_go::strconv::parse_uint;
@@ -31,6 +32,9 @@ pub(crate) const BODY_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 const SHUTDOWN_READ_TIMEOUT: Duration = Duration::from_millis(250);
 /// The size limit of all JSON bodies but transactions. Real ones are far smaller, and every server may have to store them.
 const JSON_BYTES_MAX: usize = 1 << 20;
+/// A body's buffer grows by this factor. The allocator keeps outgrown buffers for a while, so doubling would take twice
+/// the memory of a burst of uploads.
+const BODY_GROWTH: usize = 8;
 
 /// A request whose endpoint accepts its method.
 pub(crate) struct ApiRequest {
@@ -316,6 +320,13 @@ impl ApiRequest {
         Ok(body)
     }
 
+    /// Runs a write of so many bytes in its turn. A datacenter that hangs must not hold the turns of this one, so a
+    /// write to another takes none.
+    pub(crate) async fn paced<T>(&self, bytes: usize, write: BoxFuture<'_, T>) -> Result<T, Error> {
+        let counted_bytes = if self.backend.is_remote() { 0 } else { bytes };
+        self.context.memory.writing.pace(counted_bytes, write).await
+    }
+
     /// Receives and parses the body.
     pub(crate) async fn take_fields(&mut self, target: &'static Struct) -> Result<Fields, Error> {
         let body = self.take_json().await?;
@@ -366,6 +377,10 @@ async fn receive(body: Body, limit: usize, claim: &mut Claim<'_>, within: Durati
             if first.is_empty() && all.is_empty() {
                 first = part;
             } else {
+                let bytes = first.len() + all.len() + part.len();
+                if bytes > all.capacity() {
+                    all.reserve_exact((bytes * BODY_GROWTH).min(claim.bytes_max()).max(bytes) - all.len());
+                }
                 all.extend_from_slice(&std::mem::take(&mut first));
                 all.extend_from_slice(&part);
             }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use agent_backend::{AccessControl, Backend, ServerPool};
 use axum::http::Method;
+use futures_util::FutureExt;
 use serde_json::{Value, json};
 
 use super::test_server::{NODE_ID, TestServer, get, put, refused};
@@ -252,7 +253,8 @@ async fn only_large_values_for_this_datacenter_wait_for_other_large_values() {
     let mut server = TestServer::new().await;
     server.context_mut().kv.max_value_size = 1 << 20;
     let large = "v".repeat(100_000);
-    let others = server.api.context.memory.reserve_value(usize::MAX).await.expect("the whole budget");
+    let mut others = server.api.context.memory.writing.pace(usize::MAX, std::future::pending::<()>().boxed()).boxed();
+    assert!(others.as_mut().now_or_never().is_none());
     let passing = async {
         assert_eq!(server.put("/v1/kv/small", &large[..20_000]).await, "true");
         assert!(server.put("/v1/kv/large?dc=unknown", &large).await.contains("No path to datacenter"));

@@ -5,9 +5,14 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context as Cx, Poll, ready};
 
+use bytes::BufMut;
 use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
+
+/// hyper doubles its buffer whenever a read fills it, and keeps it for the rest of the request. Shorter reads stop that
+/// at 64 KiB.
+const READ_BYTES_MAX: usize = 60 << 10;
 
 pub(super) struct SharedStream(pub(super) Arc<TcpStream>);
 
@@ -24,7 +29,8 @@ pub(super) fn poll_read(stream: &TcpStream, cx: &mut Cx<'_>, buf: &mut ReadBuf<'
         ready!(stream.poll_read_ready(cx))?;
         let mut is_short = false;
         let read = stream.try_io(Interest::READABLE, || {
-            is_short = stream.try_read_buf(buf)? > 0 && buf.remaining() > 0;
+            let mut room = (&mut *buf).limit(READ_BYTES_MAX);
+            is_short = stream.try_read_buf(&mut room)? > 0 && room.has_remaining_mut();
             if is_short { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(()) }
         });
         match read {

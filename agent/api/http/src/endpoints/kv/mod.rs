@@ -15,6 +15,7 @@ use axum::http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE, X_CONTENT_TYPE_O
 use axum::http::{HeaderValue, Method};
 use axum::response::Response;
 use bytes::Bytes;
+use futures_util::FutureExt;
 use shared_acl::{Access, Resource};
 
 use self::json::KvJson;
@@ -120,9 +121,16 @@ async fn put(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     let cas = request.number("cas")?;
     let limit = request.context.kv.max_value_size;
     let body = request.take_body(limit).await?;
-    // A datacenter that hangs must not hold the turns of this one.
-    let is_remote = request.backend.is_remote();
-    let _turn = if is_remote { None } else { request.context.memory.reserve_value(body.len()).await? };
+    request.paced(body.len(), put_value(&request, key, body, flags, cas).boxed()).await?
+}
+
+async fn put_value(
+    request: &ApiRequest,
+    key: String,
+    body: Bytes,
+    flags: u64,
+    cas: Option<u64>,
+) -> Result<Response, ErrorResponse> {
     // Copied, since the body may be a slice of a larger buffer, which the store would keep alive.
     let value = Bytes::copy_from_slice(&body);
     drop(body);
@@ -130,20 +138,20 @@ async fn put(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     let command = match (cas, acquire.or(request.params.get("release"))) {
         (Some(index), _) => KvCommand::Cas { key, value, flags, index },
         (None, None) => KvCommand::Set { key, value, flags },
-        (None, Some("")) => return Err(invalid(&request, &key, Error::MissingId("missing session")).await),
+        (None, Some("")) => return Err(invalid(request, &key, Error::MissingId("missing session")).await),
         (None, Some(session)) => match uuid_param::parse(session, "session") {
             Ok(session) if acquire.is_some() => KvCommand::Lock(Box::new(LockFields { key, value, flags, session })),
             Ok(session) => KvCommand::Unlock(Box::new(LockFields { key, value, flags, session })),
-            Err(error) if acquire.is_some() => return Err(invalid(&request, &key, error).await),
+            Err(error) if acquire.is_some() => return Err(invalid(request, &key, error).await),
             // A release with an invalid session ID answers `false`, as in Consul, since no such session holds the key.
             Err(_) => {
                 let is_allowed = request.require(Resource::Key, &key, Access::Write).await;
                 is_allowed.map_err(|error| request.as_leader_error(error))?;
-                return response::json(&request, &false);
+                return response::json(request, &false);
             }
         },
     };
-    write(&request, command).await
+    write(request, command).await
 }
 
 /// Returns `error` for an invalid write of a key, or a denial if the token may not write the key.

@@ -71,6 +71,10 @@ impl BodyBudget {
 }
 
 impl Claim<'_> {
+    pub(crate) fn bytes_max(&self) -> usize {
+        self.bytes_max
+    }
+
     /// Counts bytes that have arrived, or waits for a turn.
     pub(crate) async fn add(&mut self, bytes: usize) -> Result<(), Error> {
         self.received_bytes += bytes;
