@@ -125,8 +125,10 @@ def denied_probes(trial: Trial) -> None:
     """A console with a narrow token probes what it may read. Its refusals are not those of a program."""
     cluster = trial.cluster
     token = f"narrow-{trial.number}"
-    cluster.ask("acl/policy", body={"Name": token, "Rules": grant("read", "agent", "node", "service")})
-    cluster.ask("acl/token", body={"SecretID": secret(token), "Policies": [{"Name": token}]})
+    cluster.issue_token(token, grant("read", "agent", "node", "service"))
+    # A follower of Consul's that lacks the token refuses it, and the client remembers that for 30 s.
+    until("all servers have the token", lambda: cluster.replicas() == set(SERVERS))
+    until("the client takes the token", lambda: cluster.request("agent/self", CLIENT, None, secret(token))[0] == 200)
 
     def refused() -> set[str]:
         done = cluster.use("denied", "--json", at=trial.at, token=token)

@@ -111,15 +111,19 @@ class Testbed(Cluster):
 
     def issue_tokens(self, nodes: Mapping[str, str] | None = None) -> None:
         """`nodes` has the node name of each host. By default the nodes are named after their hosts."""
+        nodes = nodes or {host: host for host in (*SERVERS, CLIENT, OPERATOR, *FAR_SERVERS)}
+        agents = {host: agent_rules(node) for host, node in nodes.items()}
+        for name, rules in (agents | RULES).items():
+            self.issue_token(name, rules)
+
+    def issue_token(self, name: str, rules: str) -> None:
+        """Creates a policy, and its token with the secret of that name."""
 
         def create(path: str, body: Settings) -> None:
             until(f"{path} takes {body}", lambda: self.ask(path, body=body))
 
-        nodes = nodes or {host: host for host in (*SERVERS, CLIENT, OPERATOR, *FAR_SERVERS)}
-        agents = {host: agent_rules(node) for host, node in nodes.items()}
-        for name, rules in (agents | RULES).items():
-            create("acl/policy", {"Name": name, "Rules": rules})
-            create("acl/token", {"Description": name, "SecretID": secret(name), "Policies": [{"Name": name}]})
+        create("acl/policy", {"Name": name, "Rules": rules})
+        create("acl/token", {"Description": name, "SecretID": secret(name), "Policies": [{"Name": name}]})
 
     def start(self, host: str, wrapper: Sequence[str] = (), agent: str | None = None) -> None:
         self.start_agent(host, agent or self.agent, wrapper=self.lab.command(host, wrapper))
