@@ -25,7 +25,9 @@ class Method:
     judges_time: bool
 
 
-MEASURED = Method(FULL, rate=200, seconds=1.7, rest_s=3, judges_time=True)
+# At 200 requests a second, the ordinary program alone can keep two slow cores 80 % busy, and its p99 is then that of
+# its own queue.
+MEASURED = Method(FULL, rate=50, seconds=7, rest_s=3, judges_time=True)
 QUICK = Method(SMALL, rate=20, seconds=1, rest_s=1, judges_time=False)
 
 
