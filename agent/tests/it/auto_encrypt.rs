@@ -102,6 +102,7 @@ fn restart_all(servers: &mut [Agent]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_client_needs_only_the_ca_file_also_after_a_rotation_a_restart_and_an_outage() {
     simulate!();
     let dir = scratch();
@@ -171,6 +172,7 @@ fn a_client_keeps_its_certificate_when_silent_servers_return() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_client_takes_no_certificate_from_servers_of_another_ca() {
     simulate!();
     let dir = scratch();

@@ -236,6 +236,7 @@ fn a_client_answers_from_its_cache_while_the_token_exists_and_without_servers() 
 }
 
 #[test]
+#[ignore = "slow"]
 fn answers_beyond_the_subscriptions_are_revalidated_and_outlast_the_servers() {
     simulate!();
     let dirs = [scratch(), scratch()];

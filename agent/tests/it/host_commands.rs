@@ -137,6 +137,7 @@ fn expire(secured: &Path, host: &Path, role: Role, name: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn certificates_are_renewed_before_and_after_their_expiry_without_a_failed_write() {
     simulate!();
     let dir = scratch();

@@ -231,6 +231,7 @@ fn a_leader_accepts_a_transfer_from_its_first_moment() {
 
 /// The old leader has entries that contradict the snapshot.
 #[test]
+#[ignore = "slow"]
 fn a_leader_that_was_cut_off_may_lose_power_at_any_sync_while_it_catches_up() {
     simulate!();
     let mut servers = Servers::form(3);

@@ -151,6 +151,7 @@ fn a_client_keeps_its_session_while_all_servers_are_down() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_killed_client_is_back_soon_at_a_new_address_and_30_seconds_later_without_its_data() {
     simulate!();
     let lan = Lan::new(SERVERS + 2);

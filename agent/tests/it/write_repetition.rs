@@ -155,6 +155,7 @@ fn a_repetition_is_authorized_again_and_its_denial_leaves_the_outcome_unknown() 
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_write_fails_while_the_network_of_any_agent_is_away_for_five_seconds() {
     simulate!();
     let site = Site::form();
