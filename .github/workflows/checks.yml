@@ -41,7 +41,7 @@ jobs:
     container: &privileged
       image: rust:1.100.1-bookworm
       options: --privileged --init
-    timeout-minutes: 180
+    timeout-minutes: 220
     steps:
       - uses: actions/checkout@v7
       - uses: ./.github/actions/python
@@ -52,7 +52,7 @@ jobs:
       - uses: Swatinem/rust-cache@v2
         with:
           cache-on-failure: true
-      - run: .ci/run tests sweeps slow-tests
+      - run: .ci/run tests sweeps browser slow-tests
 
   planted:
     runs-on: ubuntu-latest
