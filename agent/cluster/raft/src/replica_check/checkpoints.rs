@@ -20,9 +20,9 @@ use crate::types::{Stamp, consul_index, consul_index_of};
 
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
 const PAUSE_MIN: Duration = Duration::from_secs(2);
-/// The hashing rate that sets the pause after a large state: a small share of what a core can hash. Unlike a measured
-/// time, the result is equal on all servers.
-const BYTES_PER_SECOND: u64 = 2 << 20;
+/// The hashing rate that sets the pause after a large state: under 0.5 % of a core without instructions for SHA-256.
+/// Unlike a measured time, the result is equal on all servers.
+const BYTES_PER_SECOND: u64 = 256 << 10;
 /// How many pauses in a row may be cut short for a server that has just started. Each full pause earns one back.
 const BURST_MAX: u32 = 4;
 /// Checkpoints kept for servers that lag.
