@@ -34,6 +34,7 @@ from bench import (
 )
 from bench.agents import FAILURES, Run, Samples, Table
 from bench.tables import markdown
+from bench.width.run import width
 from lab import programs
 from lab.isolation import isolate
 
@@ -62,10 +63,10 @@ BENCHES = {
         *(conditions.conditions, identity.identity, training.training),
     )
 }
-# `cost` is not among `BENCHES`, because it takes all programs at once instead of one `Run`.
-DESCRIPTIONS = {name: bench.__doc__ for name, bench in BENCHES.items()} | {"cost": cost.cost.__doc__}
+# `cost` and `width` are not among `BENCHES`, because they take all programs at once instead of one `Run`.
+DESCRIPTIONS = {bench.__name__: bench.__doc__ for bench in (*BENCHES.values(), cost.cost, width)}
 # The benchmarks that obey `--case` and `--profile`.
-WITH_CASES = {"production", "bulk", "bulk_large", "bulk_busy", "bulk_production"}
+WITH_CASES = {"production", "bulk", "bulk_large", "bulk_busy", "bulk_production", "width"}
 SINGLE_REPETITION = {"conditions", "counts", "training", *WITH_CASES}
 TOOLS = {"single": ["wrk", "dnsperf"], "dns": ["dnsperf"], "ceiling": ["wrk", "cc"], "big_catalog": ["setsid"]}
 TOOLS["production"] = ["wrk", "dnsperf", "openssl", "haproxy", "nft"]
@@ -73,6 +74,7 @@ TOOLS["zones"] = ["wrk", "cc"]
 TOOLS["counts"] = ["perf", "valgrind", "vgdb", "readelf"]
 TOOLS["history"] = ["wrk"]
 TOOLS["identity"] = TOOLS["training"] = ["openssl"]
+TOOLS["width"] = ["openssl", "setsid"]
 TOOLS["bulk_production"] = ["openssl", "nft"]
 TOOLS |= {name: ["wrk"] for name in ("replicated", "kv_write", "kv_read", "catalog", "overload", "locks", "security")}
 
@@ -98,14 +100,16 @@ def parse() -> argparse.Namespace:
     add("benches", nargs="*", metavar="BENCH", default=["production"], help="default: production; `all` runs every one")
     about = "repeatable; the first is the base of the ratios (default: Consul and the release build)"
     add("--program", action="append", type=named_program, metavar="NAME=PATH", help=about)
-    about = "for big_catalog; repeatable: the console for the --program of this name (default: the release build)"
+    about = (
+        "for big_catalog and width; repeatable: the console for the --program of this name (default: the release build)"
+    )
     add("--console", action="append", default=[], type=named_program, metavar="NAME=PATH", help=about)
     add("--etcd", type=programs.executable, help="for replicated and zones: this etcd takes turns too")
     add("--load", type=programs.executable, help="for record and watchers (default: the release build of agent-load)")
     add("--nodes", type=int, action="append", help="for record; repeatable (default: 1000 and 10000)")
-    about = "for production and bulk…: measure only the cases whose name contains a match"
+    about = "for production, width and bulk…: measure only the cases whose name contains a match"
     add("--case", type=pattern, default="", metavar="REGEX", help=about)
-    about = "for production and bulk…: run `perf record` on the agents, and write a file for each case here"
+    about = "for production, width and bulk…: run `perf record` on the agents, and write a file for each case here"
     add("--profile", type=Path, metavar="DIR", help=about)
     add("--reps", type=int, help="repetitions (default: 5, or 1 for production, conditions, counts, training, bulk…)")
     add("--trials", type=int, default=1, help="failures in each repetition of elections and gossip (default: 1)")
@@ -198,6 +202,10 @@ def run_cost(paths: dict[str, str], options: argparse.Namespace, out: TextIO) ->
     return True
 
 
+def run_width(paths: dict[str, str], options: argparse.Namespace, out: TextIO) -> bool:
+    return width([Run(name, path, options) for name, path in paths.items()], partial(write_sample, out, "width"))
+
+
 def main() -> int:
     options = parse()
     programs.require("ip", *{tool for name in options.benches for tool in TOOLS.get(name, [])})
@@ -214,21 +222,19 @@ def main() -> int:
     consoles = dict(options.console)
     if unknown := consoles.keys() - paths.keys():
         sys.exit(f"--console names no program: {', '.join(sorted(unknown))}; there are: {', '.join(paths)}")
-    if "big_catalog" in options.benches:
+    if {"big_catalog", "width"} & set(options.benches):
         options.consoles = {name: consoles.get(name) or programs.built("console") for name in paths}
     isolate()
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     print(f"{os.cpu_count()} cores, Linux {platform.release()}, load {os.getloadavg()[0]:.1f} at the start.")
-    loads = "" if options.benches == ["cost"] else f" with loads of {options.secs} s"
+    loads = "" if set(options.benches) <= {"cost", "width"} else f" with loads of {options.secs} s"
     print(f"Median (range) of {options.reps} repetitions{loads}, and the ratio of medians.")
     random.seed(options.seed)
     print(f"Names and tokens are drawn with --seed {options.seed}.")
     with open(options.out or os.devnull, "w") as out:
-        passed = [
-            run_cost(paths, options, out) if bench == "cost" else run_in_turns(bench, paths, options, out)
-            for bench in options.benches
-        ]
+        runners = {"cost": run_cost, "width": run_width}
+        passed = [runners.get(bench, partial(run_in_turns, bench))(paths, options, out) for bench in options.benches]
     return 0 if all(passed) else 1
 
 

@@ -50,7 +50,10 @@ class Http:
         return response.body
 
     def get(self, path: str) -> Any:
-        return json.loads(self.send("GET", path))
+        return self.json("GET", path)
+
+    def json(self, method: str, path: str, body: object = None) -> Any:
+        return json.loads(self.send(method, path, body) or "null")
 
     def probe(self, path: str, timeout: float = 1) -> bytes:
         """Returns the body, or nothing after an error."""
@@ -91,8 +94,7 @@ class Agent:
         self.launcher.check_running(self.name)
 
     def cpu_s(self) -> float:
-        # The clock of another process, as `clock_getcpuclockid` computes it.
-        return time.clock_gettime(~self.process.pid << 3 | 2)
+        return process_cpu_s(self.process.pid)
 
     def memory_mib(self, field: str = "Rss") -> float:
         self.check_alive()
@@ -111,6 +113,11 @@ class Agent:
 
 def proc_number(file: str, field: str) -> int:
     return int(re.findall(rf"^{field}:\s+(\d+)", Path("/proc", file).read_text(), re.M)[0])
+
+
+def process_cpu_s(pid: int) -> float:
+    # The clock of another process, as `clock_getcpuclockid` computes it.
+    return time.clock_gettime(~pid << 3 | 2)
 
 
 def cpu_s(agents: Iterable[Agent]) -> float:

@@ -1,15 +1,17 @@
 """The console under measurement, in a pseudo terminal."""
 
+import contextlib
 import fcntl
 import os
 import select
 import struct
 import subprocess
 import termios
+from collections.abc import Iterator, Mapping
 from functools import partial
 
 from bench.agents import Agent, BenchError, Samples, now, proc_number
-from lab.launcher import wait_for
+from lab.launcher import Process, wait_for
 
 ROWS, COLUMNS = 36, 120
 DOWN, REDRAW = b"\x1b[B", b"\x0c"
@@ -45,20 +47,26 @@ def key_to_frame_ms(terminal: int) -> float:
     return (now() - began) * 1e3
 
 
-def measure(case: str, console: str, server: Agent, screens: dict[str, bytes]) -> Samples:
-    """Visits screens by their key, each of which must show a text, and moves down the list of the last one."""
+@contextlib.contextmanager
+def opened(console: str, environment: Mapping[str, str]) -> Iterator[tuple[int, Process]]:
+    """Returns the terminal and the process of a console, whose environment names the agent."""
     terminal, side = os.openpty()
     fcntl.ioctl(side, termios.TIOCSWINSZ, struct.pack("4H", ROWS, COLUMNS, 0, 0))
-    argv = ["setsid", "--ctty", console, "--addr", f"{server.address}:8500"]
-    environment = {
-        "PATH": os.environ["PATH"],
-        "HOME": str(server.launcher.directory),
-        "TERM": "xterm",
-        "LANG": "C.UTF-8",
-    }
-    process = subprocess.Popen(argv, stdin=side, stdout=side, stderr=side, env=environment)
+    environment = {"PATH": os.environ["PATH"], "TERM": "xterm", "LANG": "C.UTF-8", **environment}
+    process = subprocess.Popen(["setsid", "--ctty", console], stdin=side, stdout=side, stderr=side, env=environment)
     os.close(side)
     try:
+        yield terminal, process
+    finally:
+        process.kill()
+        process.wait()
+        os.close(terminal)
+
+
+def measure(case: str, console: str, server: Agent, screens: dict[str, bytes]) -> Samples:
+    """Visits screens by their key, each of which must show a text, and moves down the list of the last one."""
+    environment = {"HOME": str(server.launcher.directory), "CONSUL_HTTP_ADDR": f"{server.address}:8500"}
+    with opened(console, environment) as (terminal, process):
         read_for(terminal, 3)
         for key, text in screens.items():
             os.write(terminal, key.encode())
@@ -68,7 +76,3 @@ def measure(case: str, console: str, server: Agent, screens: dict[str, bytes]) -
             yield case, "console: key to frame, ms", key_to_frame_ms(terminal)
             read_for(terminal, 0.11)
         yield case, "console: peak RSS, MiB", proc_number(f"{process.pid}/status", "VmHWM") / 1024
-    finally:
-        process.kill()
-        process.wait()
-        os.close(terminal)

@@ -13,10 +13,7 @@ fn reference_has_the_keys_and_verbs_of_the_program() {
         ("viewing keys", key_table(|group| !matches!(group, Group::Change | Group::Demo))),
         ("changing keys", key_table(|group| group == Group::Change)),
         ("demo keys", key_table(|group| group == Group::Demo)),
-        (
-            "verbs",
-            table(&["command", "exit codes"], listed_verbs().chain(VerbGroup::Lists.verbs()).filter_map(verb_row)),
-        ),
+        ("verbs", table(&["command", "exit codes"], listed_verbs().chain(VerbGroup::Lists.verbs()).map(verb_row))),
     ];
     assert_sections("console-reference.md", &tables);
 }
@@ -77,9 +74,8 @@ fn place_of_set(keys: KeySet) -> &'static str {
     }
 }
 
-/// The exit codes of a verb, if it has others than 0 and 1.
-fn verb_row(verb: Verb) -> Option<Vec<String>> {
-    let sentence = verb.help.split_once("Exit code")?.1.split('.').next()?;
+fn verb_row(verb: Verb) -> Vec<String> {
+    let sentence = verb.help.split_once("Exit code").and_then(|(_, rest)| rest.split('.').next()).unwrap_or_default();
     let codes = sentence.trim_start_matches([':', ' ']).replace(", 1 on an error", "").replace("; 1 on an error", "");
-    Some(vec![format!("`{}`", usage(&verb)), codes])
+    vec![format!("`{}`", usage(&verb)), codes]
 }

@@ -126,3 +126,18 @@ pub(super) fn unknown_datacenter(asked: &str, own: &str, language: Language) -> 
 pub(super) fn unknown_page(language: Language) -> Failure {
     with_language(language, || Failure::NotFound(t!("There is no page at this address.").to_owned()))
 }
+
+#[cfg(test)]
+mod tests {
+    use shared_testing::{assert_sections, table};
+
+    use super::*;
+
+    #[test]
+    fn manual_lists_the_pages() {
+        let row =
+            |page: &Entry| vec![(page.title)().to_owned(), format!("`/ui/DC/{}`", page.path), page.key.to_owned()];
+        let pages = with_language(Language::English, || table(&["page", "address", "key"], PAGES.iter().map(row)));
+        assert_sections("web.md", &[("pages", pages)]);
+    }
+}
