@@ -1,5 +1,7 @@
 //! Commands that Consul added or changed after 1.8, most of them on a server whose ACLs deny by default.
 
+use std::collections::BTreeSet;
+
 use agent_login::testing::Issuer;
 use base64::Engine;
 use serde_json::json;
@@ -46,6 +48,31 @@ fn the_token_of_a_flag_comes_before_the_file_of_the_environment() {
     shell.check("kv put -token=root k v", 0, "Success");
     shell.check("kv get -token=root -token-file=token k", 1, "lacks permission 'key:read'");
     shell.check("watch -type=services", 0, "{}");
+}
+
+#[test]
+fn an_import_writes_its_keys_together_and_stops_at_the_one_that_is_refused() {
+    simulate!();
+    let shell = Shell::start();
+    let write_export = |keys: &[String]| {
+        let entries: Vec<_> = keys.iter().map(|key| json!({"key": key, "flags": 7, "value": "aGk="})).collect();
+        shell.write("keys.json", &json!(entries).to_string());
+    };
+    let keys = |folder: &str| Vec::from_iter((0..150).map(|number| format!("{folder}/{number:03}")));
+    let imported = |keys: &[String]| String::from_iter(keys.iter().map(|key| format!("Imported: {key}\n")));
+    write_export(&keys("all"));
+    shell.check("kv import @keys.json", 0, &imported(&keys("all")));
+    let details = shell.check("kv get -recurse -detailed all/", 0, "hi");
+    let indexes: BTreeSet<_> = details.lines().filter(|line| line.starts_with("ModifyIndex")).collect();
+    assert_eq!((details.matches("all/").count(), indexes.len()), (150, 3));
+    shell.write("rules.hcl", r#"key_prefix "" { policy = "write" } key "some/100" { policy = "read" }"#);
+    shell.check("acl policy create -name=most -rules=@rules.hcl", 0, "most");
+    let secret = "5e7a1c00-0000-4000-8000-000000000001";
+    shell.check(&format!("acl token create -policy-name=most -secret={secret}"), 0, secret);
+    write_export(&keys("some"));
+    let output = shell.check(&format!("kv import -token={secret} @keys.json"), 1, "writing data for key some/100");
+    assert!(output.starts_with(&imported(&keys("some")[..100])), "{output}");
+    assert_eq!(shell.check("kv get -keys some/", 0, "some/099").lines().count(), 100);
 }
 
 #[test]

@@ -89,6 +89,19 @@ impl HealthCounts {
     }
 }
 
+impl std::ops::Add for HealthCounts {
+    type Output = Self;
+
+    fn add(self, more: Self) -> Self {
+        Self {
+            passing: self.passing + more.passing,
+            warning: self.warning + more.warning,
+            critical: self.critical + more.critical,
+            other: self.other + more.other,
+        }
+    }
+}
+
 impl FromIterator<Health> for HealthCounts {
     fn from_iter<I: IntoIterator<Item = Health>>(instances: I) -> Self {
         let mut counts = Self::default();

@@ -14,7 +14,7 @@ use agent_backend::{
     ACL_DISABLED, Backend, Call, Consistency, Error, QUERY_NOT_FOUND, ReadOptions, Reply, RequestKind, Waiter,
 };
 use agent_ca::NoMesh;
-use agent_filter::{Filter, Schema};
+use agent_filter::{Filter, Row, Schema};
 use agent_gossip::Gossip;
 use agent_rpc::msgpack::{DecodeError, StructWriter, decode};
 use agent_store::command::Secret;
@@ -252,9 +252,12 @@ impl RowFilter {
         self.0.is_none()
     }
 
-    pub(crate) fn select<R: Serialize>(&self, rows: impl Iterator<Item = R>) -> Vec<R> {
-        let Some(filter) = &self.0 else { return rows.collect() };
-        rows.filter(|row| serde_json::to_value(row).is_ok_and(|row| filter.matches(&row))).collect()
+    pub(crate) fn matches(&self, row: &dyn Row) -> bool {
+        self.0.as_ref().is_none_or(|filter| filter.matches(row))
+    }
+
+    pub(crate) fn select<'a, R: Row>(&'a self, rows: &'a [R]) -> impl Iterator<Item = &'a R> {
+        rows.iter().filter(|row| self.matches(*row))
     }
 }
 

@@ -66,8 +66,8 @@ pub(super) async fn service_dump(_: &Context, mut incoming: Incoming) -> Answere
     let filter = incoming.filter(&INSTANCE)?;
     let (meta, nodes) = incoming.read(NodeDump).await?;
     let is_wanted = |found: &InstanceHealth| !use_service_kind || found.service.fields.kind == service_kind;
-    let found = nodes.iter().flat_map(NodeHealth::instances).filter(is_wanted);
-    Ok(meta.with("Nodes", &filter.select(found.map(|found| ServiceEntry::from(&found)))))
+    let found = nodes.iter().flat_map(NodeHealth::instances).filter(is_wanted).filter(|found| filter.matches(found));
+    Ok(meta.with("Nodes", &Vec::from_iter(found.map(|found| ServiceEntry::from(&found)))))
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -271,11 +271,10 @@ pub(super) async fn node_coordinates(context: &Context, mut incoming: Incoming) 
 
 /// The coordinates of one node, or of all.
 pub(super) async fn coordinates(context: &Context, incoming: Incoming, node: Option<String>) -> Answered {
-    let coordinates = context.backend.node_coordinates(&context.lan, incoming.args.options()).await;
+    let coordinates = context.backend.node_coordinates(&context.lan, node.as_deref(), incoming.args.options()).await;
     let index = coordinates.index();
     let mut entries = coordinates.entries;
     let token = incoming.backend.authorizer().await?;
-    entries.retain(|entry| node.as_ref().is_none_or(|node| agent_store::is_same_name(&entry.node, node)));
     let token = ReadFilter::new(&token);
     entries.retain(|entry| token.reads(Resource::Node, &entry.node));
     let known_leader = !context.backend.status().leader.is_empty();

@@ -230,7 +230,8 @@ impl PreparedQueries {
                 Some(lan) if self.backend.is_server() => self.backend.distances_from(lan, &node).await,
                 Some(lan) => {
                     let has_all = |known: &Distances| instances.iter().all(|it| known.has(&it.node.fields.name));
-                    let known = Distances::from_node(&node, lan.coordinates().await.members).filter(has_all);
+                    let known = Distances::from_node(&node, lan.coordinates().await.members, Box::new(|_| None))
+                        .filter(has_all);
                     // The servers have the coordinates of external nodes, which only the query's token may be allowed
                     // to read.
                     if known.is_none() && instances.len() > 1 {

@@ -16,24 +16,26 @@ pub fn is_valid_coordinate(coordinate: &Coordinate) -> bool {
     agent_swim::coordinate::is_valid(coordinate)
 }
 
+/// Finds the coordinate of a node by its name in lower case.
+pub type CoordinateLookup = Box<dyn Fn(&str) -> Option<Coordinate> + Send + Sync>;
+
 /// The network distances from one node to all other nodes.
 pub struct Distances {
     from: Coordinate,
-    /// The coordinates by node name in lower case.
-    coordinates: HashMap<String, Coordinate>,
+    lookup: CoordinateLookup,
 }
 
 impl Distances {
-    /// The distances among these nodes from one of them. `None` if that node has no coordinate.
-    pub fn from_node(node: &str, among: impl IntoIterator<Item = (String, Coordinate)>) -> Option<Self> {
-        let folded = among.into_iter().map(|(name, coordinate)| (name.to_lowercase(), coordinate));
-        let coordinates: HashMap<_, _> = folded.collect();
-        let from = *coordinates.get(&node.to_lowercase())?;
-        Some(Self { from, coordinates })
+    /// The distances from one node. `others` is asked for the nodes that are not among the members. `None` if the node
+    /// has no coordinate.
+    pub fn from_node(node: &str, members: Vec<(String, Coordinate)>, others: CoordinateLookup) -> Option<Self> {
+        let members: HashMap<_, _> = members.into_iter().map(|(name, at)| (name.to_lowercase(), at)).collect();
+        let lookup = move |name: &str| members.get(name).copied().or_else(|| others(name));
+        Some(Self { from: lookup(&node.to_lowercase())?, lookup: Box::new(lookup) })
     }
 
     pub fn has(&self, node: &str) -> bool {
-        self.coordinates.contains_key(&node.to_lowercase())
+        (self.lookup)(&node.to_lowercase()).is_some()
     }
 
     /// Sorts by distance. Nodes without a coordinate come last. The sort is stable.
@@ -42,7 +44,7 @@ impl Distances {
     }
 
     fn distance_to(&self, node: &str) -> Duration {
-        let seconds = self.coordinates.get(&node.to_lowercase()).map(|coordinate| self.from.distance_to(coordinate));
+        let seconds = (self.lookup)(&node.to_lowercase()).map(|coordinate| self.from.distance_to(&coordinate));
         seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok()).unwrap_or(Duration::MAX)
     }
 }

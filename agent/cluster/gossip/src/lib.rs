@@ -47,7 +47,7 @@ use agent_swim::identity::{Identity, Membership, Standing, StartOver};
 use agent_swim::query::QueryParams;
 use agent_swim::timing::Timing;
 use agent_swim::{ForceLeaveRefusal, Operation, Output, Stats, Swim};
-pub use coordinates::{Distances, is_valid_coordinate};
+pub use coordinates::{CoordinateLookup, Distances, is_valid_coordinate};
 pub use direct::DIRECT_BYTES_MAX;
 use driver::{Driver, DriverParts};
 use futures_util::future::BoxFuture;

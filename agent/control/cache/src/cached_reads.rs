@@ -140,11 +140,16 @@ impl AgentCache {
     }
 
     /// The coordinates that the servers store, for a client's `?near`. A read for each request would move the whole
-    /// list, and lose the order of cached results in an outage.
+    /// list, and lose the order of cached results in an outage. They are sorted by their nodes, which are in lower case.
     pub async fn coordinates(&self, backend: &Backend) -> Result<Arc<[CoordinateEntry]>, Error> {
         let own = backend.clone();
-        let fetch = async move { Ok(Value::Coordinates(own.stored_coordinates().await?.answer.into())) }.boxed();
-        match self.query_of(backend, &"Coordinate.ListNodes").fetch(backend, COORDINATES, fetch).await? {
+        let fetch = async move {
+            let mut entries = own.stored_coordinates(None).await?.answer;
+            entries.iter_mut().for_each(|entry| entry.node = entry.node.to_lowercase());
+            entries.sort_by(|one, other| one.node.cmp(&other.node));
+            Ok(Value::Coordinates(entries.into()))
+        };
+        match self.query_of(backend, &"Coordinate.ListNodes").fetch(backend, COORDINATES, fetch.boxed()).await? {
             (Value::Coordinates(entries), _) => Ok(entries),
             _ => Err(other_kind()),
         }

@@ -12,6 +12,8 @@ use proptest::prelude::*;
 use shared_time::WallTime;
 
 use super::diff::{CatalogWrite, batches, compare, confirm_write, pending_writes};
+use agent_store::command::CheckFields;
+
 use super::*;
 
 #[derive(Clone, Debug)]

@@ -50,7 +50,7 @@ use agent_config::check_definition::{Check, NODE_MAINTENANCE, SERVICE_MAINTENANC
 use agent_config::service_definition::ServiceDefinition;
 use agent_runtime::clock;
 use agent_runtime::tasks::Tasks;
-use agent_store::command::{CheckFields, CheckStatus, NodeFields, Secret, ServiceFields};
+use agent_store::command::{CheckStatus, NodeFields, Secret, ServiceFields};
 use agent_store::{SERF_HEALTH, is_same_name};
 use parking_lot::{Mutex, MutexGuard};
 use shared_api::registration::AGENT_METADATA;
@@ -266,13 +266,6 @@ impl Local {
 
     pub fn service(&self, id: &str) -> Option<ServiceFields> {
         self.0.shared.lock().services().get(id).cloned()
-    }
-
-    /// Returns the registered checks in the order of their IDs, each with its service.
-    pub fn checks(&self) -> Vec<(CheckFields, Option<ServiceFields>)> {
-        let state = self.0.shared.lock();
-        let with_service = |check: &CheckFields| (check.clone(), state.services().get(&check.service_id).cloned());
-        state.checks().values().map(with_service).collect()
     }
 
     /// Reads the state at one moment. `read` runs under the lock that check results need, so it must be brief.

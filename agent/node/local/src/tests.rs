@@ -6,6 +6,8 @@ use agent_backend::testing::{PATIENCE, Server, soon};
 use agent_store::command::{Command, Deregistration};
 use shared_events::ServiceEvent;
 
+use agent_store::command::CheckFields;
+
 use super::*;
 
 impl Local {
@@ -162,4 +164,14 @@ fn a_check_keeps_its_status_when_a_reload_replaces_its_service() {
     reload("new");
     let (check, _) = local.checks().pop().expect("registered");
     assert_eq!((check.service_id.as_str(), check.status), ("new", CheckStatus::Passing));
+}
+
+impl Local {
+    /// Returns the registered checks in the order of their IDs, each with its service.
+    pub(crate) fn checks(&self) -> Vec<(CheckFields, Option<ServiceFields>)> {
+        self.with_state(|state| {
+            let with_service = |check: &CheckFields| (check.clone(), state.services().get(&check.service_id).cloned());
+            state.checks().values().map(with_service).collect()
+        })
+    }
 }

@@ -1,11 +1,12 @@
 //! PURE: `?filter=` expressions (Consul's go-bexpr), which select rows of a response.
 //!
 //! [`Filter::compile`] parses an expression and checks it against the [`Schema`] of the rows: which selectors exist and
-//! which operators each allows. [`Filter::matches`] evaluates it for one row of JSON. The package knows no endpoint, so
+//! which operators each allows. [`Filter::matches`] evaluates it for one [`Row`]. The package knows no endpoint, so
 //! that every user of filters gets the same language; `schema` describes the rows of Consul's responses.
 
 mod parser;
 pub mod regex;
+mod row;
 mod schema;
 #[cfg(test)]
 mod tests;
@@ -14,6 +15,7 @@ use regex_lite::Regex;
 use serde_json::Value;
 use shared_go::strconv;
 
+pub use self::row::{Field, Row};
 pub use self::schema::{CHECK, INSTANCE, MEMBER, NODE, NODE_INFO, SERVICE, SERVICE_NODE, Schema};
 
 /// Maximum length of an expression in bytes, far above what people and programs write.
@@ -148,8 +150,8 @@ impl Filter {
         self
     }
 
-    pub fn matches(&self, row: &Value) -> bool {
-        self.root.matches(row, self.schema)
+    pub fn matches(&self, row: &dyn Row) -> bool {
+        self.root.matches(&Field::Row(row), self.schema)
     }
 }
 
@@ -214,7 +216,7 @@ impl Condition {
         }
     }
 
-    fn matches(&self, row: &Value, schema: &Schema) -> bool {
+    fn matches(&self, row: &Field<'_>, schema: &Schema) -> bool {
         match self {
             Self::Not(inner) => !inner.matches(row, schema),
             Self::And(all) => all.iter().all(|one| one.matches(row, schema)),
@@ -226,42 +228,30 @@ impl Condition {
 
 impl Predicate {
     /// Evaluates the predicate below `value`; `path` is the rest of the selector from there.
-    fn matches(&self, value: &Value, schema: &Schema, path: &[String]) -> bool {
+    fn matches(&self, value: &Field<'_>, schema: &Schema, path: &[String]) -> bool {
         let Some((first, rest)) = path.split_first() else { return self.matches_value(value, schema) };
         match schema {
-            // Go omits empty fields from its JSON: a missing field counts as empty.
             Schema::Fields(fields) => fields
                 .iter()
                 .find(|(name, _)| name == first)
-                .is_some_and(|(name, schema)| self.matches(value.get(*name).unwrap_or(&Value::Null), schema, rest)),
-            Schema::Map(schema) => match value.get(first.as_str()) {
-                Some(value) => self.matches(value, schema, rest),
-                None => self.if_missing,
-            },
+                .is_some_and(|(name, schema)| self.matches(&value.get(name).unwrap_or(Field::Missing), schema, rest)),
+            Schema::Map(schema) => value.get(first).map_or(self.if_missing, |value| self.matches(&value, schema, rest)),
             // Consul: one matching element suffices, for negated operators too.
-            Schema::List(schema) => {
-                value.as_array().is_some_and(|all| all.iter().any(|one| self.matches(one, schema, path)))
-            }
+            Schema::List(schema) => value.has_element(&|one| self.matches(one, schema, path)),
             _ => false,
         }
     }
 
-    fn matches_value(&self, value: &Value, schema: &Schema) -> bool {
-        let text = || value.as_str().unwrap_or("");
+    fn matches_value(&self, value: &Field<'_>, schema: &Schema) -> bool {
+        let text = || value.text().unwrap_or("");
         let is_match = match &self.operand {
-            Operand::None => match value {
-                Value::Object(map) => map.is_empty(),
-                Value::Array(list) => list.is_empty(),
-                _ => true,
-            },
-            Operand::Number(number) => value.as_i64().unwrap_or(0) == *number,
-            Operand::Bool(expected) => value.as_bool().unwrap_or(false) == *expected,
+            Operand::None => value.is_empty(),
+            Operand::Number(number) => value.json().and_then(Value::as_i64).unwrap_or(0) == *number,
+            Operand::Bool(expected) => value.json().and_then(Value::as_bool).unwrap_or(false) == *expected,
             Operand::Pattern(pattern) => pattern.is_match(text()),
             Operand::Text(expected) => match (schema, self.operator) {
-                (Schema::Map(_), _) => value.get(expected.as_str()).is_some(),
-                (Schema::TextList, _) => {
-                    value.as_array().is_some_and(|all| all.iter().any(|one| one.as_str() == Some(expected)))
-                }
+                (Schema::Map(_), _) => value.get(expected).is_some(),
+                (Schema::TextList, _) => value.has_element(&|one| one.text() == Some(expected)),
                 (_, Operator::In | Operator::NotIn) => text().contains(expected.as_str()),
                 _ => text() == expected,
             },

@@ -9,7 +9,7 @@ use imbl::OrdMap;
 use shared_api::catalog::NodeService;
 use shared_api::changes::{Action, Kind, Object};
 
-use super::address_index::AddressIndex;
+use super::catalog_index::CatalogIndex;
 use super::changes::{Changes, Topic, difference};
 use super::command::{
     CheckFields, CheckStatus, Deregistration, LISTED_STATE_FORMAT, NodeFields, REDEFINITION_FORMAT, Registration,
@@ -22,6 +22,7 @@ use super::name::{Name, fold, is_same};
 use super::node_checks::NodeChecks;
 use super::record::{Check, Node, Service};
 use super::refusal::{Refusal, ReservedName};
+use super::service_summary::{BySpelling, InstanceCounts, Memo};
 use super::status_changes::StatusChanges;
 
 /// The ID of the check that reflects a node's status in gossip.
@@ -42,6 +43,8 @@ pub(super) struct ServiceRow {
     /// The service's instances, by node and service ID.
     pub(super) instances: OrdMap<(Name, Name), Arc<Service>>,
     pub(super) indexes: ServiceIndexes,
+    pub(super) tags: Memo<BySpelling<Vec<String>>>,
+    pub(super) counts: Memo<BySpelling<InstanceCounts>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -50,7 +53,7 @@ pub(super) struct Catalog {
     pub(super) services: OrdMap<Name, Arc<ServiceRow>>,
     /// Node names by node ID, both folded.
     pub(super) node_ids: OrdMap<Name, Name>,
-    pub(super) addresses: AddressIndex,
+    pub(super) derived: CatalogIndex,
     pub(super) coordinates: Coordinates,
     pub(super) indexes: TableIndexes,
     pub(super) status_changes: StatusChanges,
@@ -191,8 +194,8 @@ impl WriteTxn<'_> {
         let action = if self.catalog.nodes.contains_key(&**name) { Action::Updated } else { Action::Created };
         self.record(Object::node(&fields.name), action);
         let node = Arc::new(Node { fields, create_index, modify_index: self.index });
-        let old_ip = self.catalog.nodes.get(&**name).and_then(|row| row.node.ip());
-        self.catalog.addresses.move_node(name, old_ip, node.ip());
+        let old = self.catalog.nodes.get(&**name).map(|row| &*row.node);
+        self.catalog.derived.replace_node(name, old, Some(&node));
         match self.catalog.nodes.get_mut(&**name) {
             Some(row) => Arc::make_mut(row).node = node,
             None => {
@@ -224,7 +227,6 @@ impl WriteTxn<'_> {
         if is_renamed && let Some(old) = &old {
             self.remove_instance(&fold(&old.fields.name).into(), node, &id);
         }
-        let old_ip = old.as_ref().and_then(|old| old.ip());
         let action = if old.is_some() { Action::Updated } else { Action::Created };
         let create_index = old.as_ref().map_or(self.index, |old| old.create_index);
         let Some(row) = self.catalog.nodes.get_mut(&**node) else { return };
@@ -232,7 +234,7 @@ impl WriteTxn<'_> {
         let name = row.node.fields.name.clone();
         let record = Arc::new(Service { node: name, fields, create_index, modify_index: self.index });
         row.services.insert(Arc::clone(&id), Arc::clone(&record));
-        self.catalog.addresses.move_service(node, &id, old_ip, record.ip());
+        self.catalog.derived.replace_service(node, &id, old.as_deref(), Some(&record));
         self.record_service(&record, action);
         // A token that may read the new name need not be allowed to read the old service.
         if let Some(old) = old.as_ref().filter(|old| old.fields.name == record.fields.name) {
@@ -294,6 +296,7 @@ impl WriteTxn<'_> {
         if let Some(row) = self.catalog.nodes.get_mut(&**node) {
             Arc::make_mut(row).checks.insert(Arc::clone(&id), Arc::clone(&check));
         }
+        self.catalog.derived.replace_check(node, &id, old.as_deref(), Some(&check));
         self.catalog.status_changes.record(node, &id, old.as_ref().map(|old| old.fields.status_text()), &check);
         if let Some(old) = old {
             self.touch_check(node, &old);
@@ -321,7 +324,7 @@ impl WriteTxn<'_> {
         self.catalog.nodes.remove(&**name);
         self.catalog.coordinates.remove(self.index, name, self.changes);
         self.record(Object::node(&row.node.fields.name), Action::Deleted);
-        self.catalog.addresses.move_node(name, row.node.ip(), None);
+        self.catalog.derived.replace_node(name, Some(&row.node), None);
         let id = fold(&row.node.fields.id);
         if self.catalog.node_ids.get(&*id) == Some(name) {
             self.catalog.node_ids.remove(&*id);
@@ -341,7 +344,7 @@ impl WriteTxn<'_> {
         }
         let Some(row) = self.catalog.nodes.get_mut(&**node) else { return };
         let Some(removed) = Arc::make_mut(row).services.remove(id) else { return };
-        self.catalog.addresses.move_service(node, &id.into(), removed.ip(), None);
+        self.catalog.derived.replace_service(node, &id.into(), Some(&removed), None);
         self.record_service(&removed, Action::Deleted);
         self.touch_node_services(node);
         self.remove_instance(&fold(&removed.fields.name).into(), node, &id.into());
@@ -367,6 +370,7 @@ impl WriteTxn<'_> {
             return;
         }
         let Some(removed) = Arc::make_mut(row).checks.remove(id) else { return };
+        self.catalog.derived.replace_check(node, &id.into(), Some(&removed), None);
         self.touch_check(node, &removed);
         self.record_check(&removed, Action::Deleted);
         self.lost.push(Lost::Check { node: Arc::clone(node), id: removed.fields.id.clone(), is_critical: false });
@@ -424,8 +428,10 @@ impl WriteTxn<'_> {
     /// Raises the indexes after an instance of the service, or the node of one, changed.
     fn touch_instances(&mut self, service: &Name) {
         if let Some(row) = self.catalog.services.get_mut(&**service) {
-            let indexes = &mut Arc::make_mut(row).indexes;
+            let ServiceRow { indexes, tags, counts, .. } = Arc::make_mut(row);
             (indexes.nodes, indexes.health) = (self.index, self.index);
+            tags.clear();
+            counts.clear();
         }
         self.changes.touch(Topic::ServiceNodes(service.to_string()));
         self.changes.touch(Topic::ServiceHealth(service.to_string()));
@@ -473,7 +479,8 @@ impl WriteTxn<'_> {
         for service in services {
             let is_node_check = check.service_name.is_empty();
             if let Some(row) = self.catalog.services.get_mut(&*service) {
-                let indexes = &mut Arc::make_mut(row).indexes;
+                let ServiceRow { indexes, counts, .. } = Arc::make_mut(row);
+                counts.clear();
                 indexes.health = self.index;
                 if !is_node_check {
                     indexes.checks = self.index;

@@ -40,6 +40,10 @@ impl Store {
         self.catalog.coordinates.by_node.values().map(|entry| CoordinateEntry::clone(entry)).collect()
     }
 
+    pub fn coordinate(&self, node: &str) -> Option<&CoordinateEntry> {
+        self.catalog.coordinates.by_node.get(&*fold(node)).map(Arc::as_ref)
+    }
+
     /// Consul: the coordinate of an unknown node is ignored without an error.
     pub(super) fn set_coordinate(&mut self, index: u64, entry: CoordinateEntry, changes: &mut Changes) {
         let node = fold(&entry.node);

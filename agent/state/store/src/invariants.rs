@@ -6,8 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::address_index::AddressIndex;
 use super::catalog::Catalog;
+use super::catalog_index::CatalogIndex;
 use super::lock_delays::LockDelays;
 use super::name::{Name, fold};
 use super::node_checks::NodeChecks;
@@ -99,19 +99,23 @@ impl Store {
 
 impl Catalog {
     fn assert_invariants(&self) {
-        let mut addresses = AddressIndex::default();
+        let mut derived = CatalogIndex::default();
         let mut instances = BTreeMap::new();
         for (node, row) in &self.nodes {
-            addresses.move_node(node, None, row.node.ip());
+            derived.replace_node(node, None, Some(&row.node));
             for (id, service) in &row.services {
-                addresses.move_service(node, id, None, service.ip());
+                derived.replace_service(node, id, None, Some(service));
                 instances.insert((fold(&service.fields.name), node, id), service);
             }
             let mut checks = NodeChecks::default();
-            row.checks.values().for_each(|check| checks.insert(fold(&check.fields.id).into(), check.clone()));
+            for check in row.checks.values() {
+                let id = fold(&check.fields.id).into();
+                derived.replace_check(node, &id, None, Some(check));
+                checks.insert(id, check.clone());
+            }
             assert_eq!(row.checks, checks, "the index of checks differs from the checks of {node:?}");
         }
-        assert_eq!(self.addresses, addresses, "the index of addresses differs from the nodes");
+        assert_eq!(self.derived, derived, "the indexes and counts of the catalog differ from its rows");
         for (name, row) in &self.services {
             assert!(!row.instances.is_empty(), "the service {name:?} has no instance");
             for ((node, id), service) in &row.instances {
@@ -120,6 +124,7 @@ impl Catalog {
             }
         }
         assert!(instances.is_empty(), "the index of services lacks {instances:?}");
+        self.assert_summaries();
         for (id, node) in &self.node_ids {
             let actual = self.nodes.get(node).map(|row| fold(&row.node.fields.id));
             assert_eq!(actual.as_deref(), Some(&**id), "the index of node IDs is wrong about {node:?}");

@@ -25,6 +25,7 @@ use super::notice::SessionNotice;
 use super::past_deletions::PastDeletions;
 use super::record::KvEntry;
 use super::sessions::Sessions;
+use super::viewer::Viewer;
 
 /// The lifetime of a tombstone in microseconds. Consul's `tombstone_ttl`: 15 minutes.
 const TOMBSTONE_AGE_MAX: i64 = 15 * 60 * 1_000_000;
@@ -286,16 +287,21 @@ impl Kv {
         self.entries.longest_shared_prefix(prefix)
     }
 
-    pub(super) fn keys(&self, prefix: &str, separator: &str, is_included: impl Fn(&str) -> bool) -> Vec<String> {
+    pub(super) fn keys(&self, prefix: &str, separator: &str, viewer: Viewer<'_>) -> Vec<String> {
         let mut keys: Vec<String> = Vec::new();
-        for entry in self.with_prefix(prefix).filter(|entry| is_included(&entry.key)) {
-            let cut = match separator {
-                "" => None,
-                _ => entry.key[prefix.len()..].find(separator).map(|at| prefix.len() + at + separator.len()),
-            };
-            let key = &entry.key[..cut.unwrap_or(entry.key.len())];
-            if keys.last().is_none_or(|last| last != key) {
-                keys.push(key.to_owned());
+        let mut rest = self.entries.positions(prefix);
+        let mut entries = self.entries.entries(rest.clone());
+        while let Some(entry) = entries.next() {
+            let cut = entry.key[prefix.len()..].find(separator).filter(|_| !separator.is_empty());
+            let key = cut.map_or(&*entry.key, |at| &entry.key[..prefix.len() + at + separator.len()]);
+            if !viewer.reads_key(&entry.key) || keys.last().is_some_and(|last| last == key) {
+                continue;
+            }
+            keys.push(key.to_owned());
+            // A folder with hidden keys is read to its end, since the reply tells whether there are any.
+            if cut.is_some() && viewer.reads_all_keys_below(key) {
+                rest.start = self.entries.positions(key).end;
+                entries = self.entries.entries(rest.clone());
             }
         }
         keys

@@ -9,6 +9,7 @@ mod address_index;
 mod autopilot;
 mod ca;
 mod catalog;
+mod catalog_index;
 mod catalog_query;
 mod changes;
 pub mod check_and_set;
@@ -37,6 +38,7 @@ mod record;
 mod refusal;
 mod registration;
 pub mod restore;
+mod service_summary;
 mod sessions;
 mod snapshot;
 mod staged;
@@ -44,6 +46,7 @@ mod status_changes;
 #[cfg(test)]
 mod tests;
 mod txn;
+mod viewer;
 mod weight;
 mod write_results;
 

@@ -171,10 +171,14 @@ impl HealthCounts {
     }
 
     pub(super) fn add(&mut self, status: CheckStatus) {
+        *self.of(status) += 1;
+    }
+
+    pub(super) fn of(&mut self, status: CheckStatus) -> &mut u32 {
         match status {
-            CheckStatus::Passing => self.passing += 1,
-            CheckStatus::Warning => self.warning += 1,
-            CheckStatus::Critical => self.critical += 1,
+            CheckStatus::Passing => &mut self.passing,
+            CheckStatus::Warning => &mut self.warning,
+            CheckStatus::Critical => &mut self.critical,
         }
     }
 

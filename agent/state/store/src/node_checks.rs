@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 
+use super::list::HealthCounts;
 use super::name::{Name, fold};
 use super::record::Check;
 
@@ -15,6 +16,7 @@ pub(super) struct NodeChecks {
     /// The number of this node's checks whose status follows a session. While it is 0, a session that begins or ends
     /// need not search the checks.
     session_checks: usize,
+    pub(super) counts: HealthCounts,
 }
 
 fn owner(service_id: &str) -> u32 {
@@ -38,6 +40,10 @@ impl NodeChecks {
         self.by_id.values().map(|(_, check)| check)
     }
 
+    pub(super) fn all_pass(&self) -> bool {
+        self.counts.passing == self.counts.total()
+    }
+
     /// The checks of a service; with an empty ID, those of the node itself.
     pub(super) fn of<'a>(&'a self, service_id: &'a str) -> impl Iterator<Item = &'a Arc<Check>> {
         let wanted = owner(service_id);
@@ -55,14 +61,20 @@ impl NodeChecks {
 
     pub(super) fn insert(&mut self, id: Name, check: Arc<Check>) {
         self.session_checks += usize::from(check.fields.follows_session);
+        self.counts.add(check.fields.status);
         if let Some((_, old)) = self.by_id.insert(id, (owner(&check.fields.service_id), check)) {
-            self.session_checks -= usize::from(old.fields.follows_session);
+            self.discount(&old);
         }
     }
 
     pub(super) fn remove(&mut self, id: &str) -> Option<Arc<Check>> {
         let (_, old) = self.by_id.remove(id)?;
-        self.session_checks -= usize::from(old.fields.follows_session);
+        self.discount(&old);
         Some(old)
+    }
+
+    fn discount(&mut self, old: &Check) {
+        self.session_checks -= usize::from(old.fields.follows_session);
+        *self.counts.of(old.fields.status) -= 1;
     }
 }

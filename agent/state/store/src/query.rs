@@ -6,15 +6,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use shared_acl::ReadFilter;
 use shared_api::changes::HealthChanges;
 use uuid::Uuid;
 
 use super::list::{CheckAges, ListPage, ListQuery};
 pub use super::record::{
     AclGrants, AclIdentity, AclLink, AclPolicy, AclRole, AclRoleFields, AclRoleRow, AclToken, AclTokenFields,
-    AclTokenRow, AutopilotEntry, Check, InstanceHealth, KvEntry, Node, NodeHealth, PreparedQuery, Service, Session,
-    templated_rules,
+    AclTokenRow, AutopilotEntry, Check, InstanceHealth, Joined, KvEntry, Node, NodeHealth, PreparedQuery, Service,
+    Session, templated_rules,
 };
+pub use super::service_summary::InstanceCounts;
+use super::viewer::Viewer;
 use super::{Store, list_query};
 
 /// Restricts a read to the nodes that have all of this metadata.
@@ -24,6 +27,14 @@ pub type NodeMeta = BTreeMap<String, String>;
 pub struct NodeServices {
     pub node: Arc<Node>,
     pub services: Vec<Arc<Service>>,
+}
+
+/// The checks of the nodes on which one has changed.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ChangedChecks {
+    /// The nodes whose checks are listed. `None` if those of all nodes are.
+    pub nodes: Option<Vec<String>>,
+    pub checks: Vec<Arc<Check>>,
 }
 
 impl Store {
@@ -44,9 +55,14 @@ impl Store {
         self.kv.list(prefix)
     }
 
-    /// The distinct included keys under `prefix`, each cut after the first `separator` behind the prefix.
-    pub fn kv_keys(&self, prefix: &str, separator: &str, is_included: impl Fn(&str) -> bool) -> Vec<String> {
-        self.kv.keys(prefix, separator, is_included)
+    /// The distinct keys under `prefix`, each cut after the first `separator` behind the prefix.
+    pub fn kv_keys(&self, prefix: &str, separator: &str) -> Vec<String> {
+        self.kv.keys(prefix, separator, Viewer::ALL)
+    }
+
+    /// Like [`Self::kv_keys`]. Hidden keys are removed before the others are cut, so that no folder reveals them.
+    pub fn readable_kv_keys(&self, prefix: &str, separator: &str, token: &ReadFilter<'_>) -> Vec<String> {
+        self.kv.keys(prefix, separator, Viewer::of(token))
     }
 
     /// The autopilot configuration. `None` until the first leader has written it.
@@ -84,7 +100,12 @@ impl Store {
 
     /// A page of a list.
     pub fn list(&self, query: &ListQuery) -> ListPage {
-        list_query::list(self, query)
+        list_query::list(self, Viewer::ALL, query)
+    }
+
+    /// A page of a list, as if the state had only the rows that the token may read.
+    pub fn readable_list(&self, query: &ListQuery, token: &ReadFilter<'_>) -> ListPage {
+        list_query::list(self, Viewer::of(token), query)
     }
 
     /// The times of the last status changes, as far as this server has applied them.

@@ -42,12 +42,6 @@ impl Store {
         self.set_node_indexes(|name| registered(name).map_or(0, |row| row.indexes.node));
     }
 
-    /// Copies from `whole` to this filtered copy which nodes still await their agents. Removing services from the copy
-    /// is a write, which would otherwise count as the agent's registration.
-    pub fn copy_registrations(&mut self, whole: &Self) {
-        self.set_node_indexes(|name| whole.catalog.nodes.get(name).map_or(0, |row| row.indexes.node));
-    }
-
     /// Clears the mark of every node that awaits its agent. This is for a state built from the answers of Consul's
     /// servers, in which a node counts as registered if it has the agent's metadata.
     pub(super) fn await_no_agents(&mut self) {

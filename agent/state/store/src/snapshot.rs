@@ -409,7 +409,7 @@ impl Catalog {
         if !node.fields.id.is_empty() {
             self.node_ids.insert(fold(&node.fields.id).into(), Arc::clone(&name));
         }
-        self.addresses.move_node(&name, None, node.ip());
+        self.derived.replace_node(&name, None, Some(&node));
         let row = NodeRow { node: Arc::new(node), services: OrdMap::new(), checks: NodeChecks::default(), indexes };
         self.nodes.insert(name, Arc::new(row));
     }
@@ -419,7 +419,7 @@ impl Catalog {
         let id: Name = fold(&service.fields.id).into();
         let name: Name = fold(&service.fields.name).into();
         let row = self.nodes.get_mut(&*node).ok_or_else(|| Damage::ServiceWithoutNode(node.to_string()))?;
-        self.addresses.move_service(&node, &id, None, service.ip());
+        self.derived.replace_service(&node, &id, row.services.get(&*id).map(Arc::as_ref), Some(&service));
         let service = Arc::new(service);
         Arc::make_mut(row).services.insert(Arc::clone(&id), Arc::clone(&service));
         if !self.services.contains_key(&*name) {
@@ -432,9 +432,10 @@ impl Catalog {
     }
 
     fn load_check(&mut self, check: Check) -> Result<(), Damage> {
-        let node = fold(&check.node);
+        let node: Name = fold(&check.node).into();
         let id: Name = fold(&check.fields.id).into();
         let row = self.nodes.get_mut(&*node).ok_or_else(|| Damage::CheckWithoutNode(node.to_string()))?;
+        self.derived.replace_check(&node, &id, row.checks.get(&id).map(Arc::as_ref), Some(&check));
         Arc::make_mut(row).checks.insert(id, Arc::new(check));
         Ok(())
     }

@@ -102,12 +102,11 @@ impl StatusChanges {
 
     /// The known status changes of these checks.
     pub(super) fn histories<'a>(&self, checks: impl Iterator<Item = &'a Arc<Check>>) -> Vec<CheckHistory> {
-        if self.changes.is_empty() {
-            return Vec::new();
-        }
+        let checks: Vec<_> = checks.collect();
+        let nodes: HashSet<String> = checks.iter().map(|check| fold(&check.node)).collect();
         // For each node and check: the time of its last status change, and the number of its recent changes.
-        let mut by_check: HashMap<(&str, &str), (i64, u32)> = HashMap::with_capacity(self.changes.len());
-        for change in self.changes.iter().rev() {
+        let mut by_check: HashMap<(&str, &str), (i64, u32)> = HashMap::new();
+        for change in self.changes.iter().rev().filter(|change| nodes.contains(&*change.node)) {
             let (_, recent) = by_check.entry((&change.node, &change.check)).or_insert((change.at, 0));
             *recent += u32::from(change.transition.is_some() && self.now - change.at <= RECENT);
         }
@@ -115,7 +114,7 @@ impl StatusChanges {
             let (changed_at, recent) = *by_check.get(&(&*fold(&check.node), &*fold(&check.fields.id)))?;
             Some(CheckHistory { node: check.node.clone(), check: check.fields.id.clone(), changed_at, recent })
         };
-        checks.filter_map(history).collect()
+        checks.into_iter().filter_map(history).collect()
     }
 }
 

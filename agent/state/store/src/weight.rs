@@ -1,10 +1,13 @@
 //! Estimates the work of a read or a command without visiting its rows, so that large ones can run beside the
 //! others. A weight is about the bytes of JSON that could be rendered in the same time. It never affects the state.
 
-use super::command::{Command, Deregistration, KvCommand, RestoreCommand, TxnOp, TxnRead};
+use shared_api::registration::UNREGISTERED_META;
+
+use super::command::{CheckStatus, Command, Deregistration, KvCommand, RestoreCommand, TxnOp, TxnRead};
 use super::history::HistoryCommand;
 use super::key_tree::Summary;
 use super::name::fold;
+use super::query::NodeMeta;
 use super::{Store, Topic};
 
 /// The weight of a key without its name and value.
@@ -29,14 +32,25 @@ impl Store {
             Topic::KvPrefix(prefix) => self.weight_of_prefix(prefix),
             Topic::KvHistory => self.kv.history.bytes(),
             Topic::Nodes => self.catalog.nodes.len() * ROW_WEIGHT,
+            Topic::Checks(Some(CheckStatus::Warning | CheckStatus::Critical)) => {
+                self.catalog.derived.failing.len() * ROW_WEIGHT
+            }
             Topic::Catalog | Topic::Checks(_) | Topic::Services => {
-                let instances: usize = self.catalog.services.values().map(|row| row.instances.len()).sum();
-                (self.catalog.nodes.len() + instances) * ROW_WEIGHT
+                (self.catalog.nodes.len() + self.catalog.derived.instances) * ROW_WEIGHT
             }
             Topic::Coordinates => self.catalog.coordinates.by_node.len() * KEY_WEIGHT,
             Topic::Sessions => self.sessions.count() * ROW_WEIGHT,
             _ => 0,
         }
+    }
+
+    /// The share of [`Self::weight_of_topic`] that falls to the nodes with this metadata.
+    pub fn weight_on_nodes(&self, topic: &Topic, meta: &NodeMeta) -> usize {
+        let whole = self.weight_of_topic(topic);
+        let Some((key, value)) = meta.first_key_value().filter(|(key, _)| *key != UNREGISTERED_META) else {
+            return whole;
+        };
+        whole / self.catalog.nodes.len().max(1) * self.catalog.derived.nodes_with(key, value).count()
     }
 
     pub fn weight_of_prefix(&self, prefix: &str) -> usize {

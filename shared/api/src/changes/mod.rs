@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use shared_time::WallTime;
 
 pub use self::difference::{Difference, FieldChange};
-pub use self::health::{HealthChange, HealthChanges};
+pub use self::health::{ChecksByNode, HealthChange, HealthChanges};
 pub use self::lock::{LockAction, LockChange};
 pub use self::log::{ChangeLog, WINDOW_US};
 use crate::kv_history::Author;

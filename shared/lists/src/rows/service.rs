@@ -132,6 +132,11 @@ impl Selection {
         (fields.len().saturating_sub(Placement::FIELDS.len())..fields.len()).any(|at| filter.names(at))
     }
 
+    /// Whether a filter that selects no instances admits a service with these fields.
+    pub fn admits<'a>(&self, now: Now, value: &dyn Fn(usize) -> Value<'a>) -> bool {
+        self.alternatives.iter().any(|(of_service, _)| of_service.matches(now, value))
+    }
+
     /// Counts the instances that any alternative selects and whose service it admits. `None` if there are none.
     /// `value` returns a field of the service, as it is with the given counts.
     pub fn counts<'a>(

@@ -1,6 +1,7 @@
 //! The commands `kv get` and `kv delete`. `write` has `kv put`, `tree` has `kv export` and `kv import`.
 
 mod history;
+mod import;
 mod restore;
 mod tree;
 mod write;

@@ -6,12 +6,11 @@ use serde_json::{Value, json};
 use shared_api::kv::KvPair;
 use shared_api::query::{DEFAULT_ACL_POLICY, FILTERED_BY_ACLS};
 use shared_client::{Client, Error};
-use shared_go::base64::decode;
 use shared_go::flags::{Flag, Kind};
 use shared_kv_export::{BYTES_MAX, Entry, Export};
 
 use super::super::{Call, Command, Output, Target, argument};
-use super::write::{check_key, put_request};
+use super::import::Import;
 use super::{read_failure, without_slash};
 
 /// The accessor ID of the token that stands for none.
@@ -122,22 +121,18 @@ async fn import(call: &Call) -> Result<Output, Output> {
     let export = Export::parse(&text).map_err(invalid)?;
     // An invalid entry is found before any key is written.
     export.entries().try_for_each(|entry| entry.map(drop)).map_err(invalid)?;
-    let mut output = Output::default();
+    let mut import = Import::new(call, &client);
     let prefix = call.flags.text("prefix").trim_matches('/');
-    for Entry { key, flags, value } in export.entries().flatten() {
-        let key = if prefix.is_empty() { key } else { format!("{prefix}/{}", without_slash(&key)) };
-        let written = async {
-            let error = |e| Output::failure(format!("Error base 64 decoding value for key {key}: {e}"));
-            let data = decode(value.unwrap_or_default().as_bytes()).map_err(error)?;
-            check_key(&key).map_err(|e| Output::failure(format!("Error! Failed writing data for key {key}: {e}")))?;
-            let request = put_request(call, &client, &key, flags.unwrap_or(0)).body(data);
-            request.send().await.map_err(|e| Output::failure(format!("Error! Failed writing data for key {key}: {e}")))
-        };
-        match written.await {
-            Ok(_) => output.stdout.extend(format!("Imported: {key}\n").into_bytes()),
-            // The output still lists the keys that were written before the error.
-            Err(failure) => return Err(Output { stdout: output.stdout, ..failure }),
+    let written = async {
+        for Entry { key, flags, value } in export.entries().flatten() {
+            let key = if prefix.is_empty() { key } else { format!("{prefix}/{}", without_slash(&key)) };
+            import.add(key, flags.unwrap_or(0), &value.unwrap_or_default()).await?;
         }
+        import.flush().await
+    };
+    // After an error, the output still lists the keys that were written before it.
+    match written.await {
+        Ok(()) => Ok(Output::success(import.printed)),
+        Err(failure) => Err(Output { stdout: import.printed, ..failure }),
     }
-    Ok(output)
 }

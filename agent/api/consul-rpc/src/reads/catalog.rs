@@ -8,7 +8,7 @@ use agent_backend::calls::catalog::{
 };
 use agent_backend::calls::health::ConnectHealth;
 use agent_filter::{NODE, NODE_INFO, SERVICE, SERVICE_NODE};
-use agent_store::query::NodeServices;
+use agent_store::query::{Joined, NodeServices};
 use serde::Deserialize;
 use shared_acl::{Access, Resource};
 use shared_api::catalog as api;
@@ -18,9 +18,10 @@ use crate::incoming::{Answered, Incoming, Meta, MethodError, RowFilter};
 
 pub(crate) async fn list_nodes(_: &Context, incoming: Incoming) -> Answered {
     let filter = incoming.filter(&NODE)?;
-    let (meta, mut nodes) = incoming.read(ListNodes { node_meta: incoming.args.node_meta() }).await?;
+    let (meta, mut nodes) =
+        incoming.read(ListNodes { node_meta: incoming.args.node_meta(), ..Default::default() }).await?;
     incoming.sort(&mut nodes, |node| &node.fields.name).await;
-    Ok(meta.with("Nodes", &filter.select(nodes.iter().map(|node| api::Node::from(&**node)))))
+    Ok(meta.with("Nodes", &Vec::from_iter(filter.select(&nodes).map(|node| api::Node::from(&**node)))))
 }
 
 pub(crate) async fn list_services(_: &Context, incoming: Incoming) -> Answered {
@@ -59,9 +60,10 @@ pub(crate) async fn service_nodes(_: &Context, mut incoming: Incoming) -> Answer
     if address.is_none() && !args.service_address.is_empty() {
         found.retain(|(_, service)| service.fields.address == args.service_address);
     }
+    found.retain(|(node, service)| filter.matches(&Joined(node, service)));
     incoming.sort(&mut found, |(node, _)| &node.fields.name).await;
     let found = found.iter().map(|(node, service)| api::ServiceNode::join((&**node).into(), (&**service).into()));
-    Ok(meta.with("ServiceNodes", &filter.select(found)))
+    Ok(meta.with("ServiceNodes", &Vec::from_iter(found)))
 }
 
 pub(crate) async fn node_info(_: &Context, mut incoming: Incoming) -> Answered {
@@ -73,7 +75,7 @@ pub(crate) async fn node_info(_: &Context, mut incoming: Incoming) -> Answered {
 pub(crate) async fn node_dump(_: &Context, incoming: Incoming) -> Answered {
     let filter = incoming.filter(&NODE_INFO)?;
     let (meta, nodes) = incoming.read(NodeDump).await?;
-    Ok(meta.with("Dump", &filter.select(nodes.iter().map(api::NodeInfo::from))))
+    Ok(meta.with("Dump", &Vec::from_iter(filter.select(&nodes).map(api::NodeInfo::from))))
 }
 
 /// Consul: the `MaxStaleDuration` with which anti-entropy reads its node, in nanoseconds.
@@ -123,7 +125,7 @@ async fn read_node(incoming: &mut Incoming) -> Result<(Meta, Option<NodeServices
 /// filter stays a list.
 fn selected_services(found: &NodeServices, filter: &RowFilter) -> Option<Vec<api::NodeService>> {
     let is_nil = found.services.is_empty() && filter.is_empty();
-    (!is_nil).then(|| filter.select(found.services.iter().map(|service| api::NodeService::from(&**service))))
+    (!is_nil).then(|| filter.select(&found.services).map(|service| api::NodeService::from(&**service)).collect())
 }
 
 /// The arguments of Consul's methods that list the instances of a service.

@@ -52,7 +52,8 @@ pub(crate) async fn checks_in_state(_: &Context, mut incoming: Incoming) -> Answ
     let Args { state: name } = incoming.take_arguments()?;
     let state = CheckStatus::parse_any_case(&name);
     let filter = incoming.filter(&CHECK)?;
-    let (meta, mut checks) = incoming.read(ChecksInState { state, node_meta: incoming.args.node_meta() }).await?;
+    let call = ChecksInState { state, node_meta: incoming.args.node_meta(), ..Default::default() };
+    let (meta, mut checks) = incoming.read(call).await?;
     // Any text can be a status, so its checks are picked from all.
     if state.is_none() && name != "any" {
         checks.retain(|check| agent_store::is_same_name(check.fields.status_text(), &name));
@@ -74,8 +75,9 @@ pub(crate) async fn service_health(context: &Context, mut incoming: Incoming) ->
         1 => found.checks.iter().all(|check| check.fields.status != CheckStatus::Critical),
         _ => found.is_passing(),
     };
-    let is_wanted =
-        |found: &InstanceHealth| !args.ingress && is_healthy(found) && has_tags(&tags, &found.service.fields.tags);
+    let is_wanted = |found: &InstanceHealth| {
+        !args.ingress && is_healthy(found) && has_tags(&tags, &found.service.fields.tags) && filter.matches(found)
+    };
     let call = ServiceHealth { service, tag: tags.first().cloned(), passing_only: false, node_meta };
     // The encoded reply is reused until the index changes. A reply sorted by distance cannot be, since distances change
     // without a change of the index.
@@ -85,10 +87,9 @@ pub(crate) async fn service_health(context: &Context, mut incoming: Incoming) ->
         let variant = (&tags, args.ingress, args.health_filter_type, &incoming.args.filter);
         let render = |mut found: Vec<InstanceHealth>, last: Option<&Encoded>| {
             found.retain(is_wanted);
-            last.cloned().unwrap_or_default().next(found, [&[]; 3], |found| {
-                let selected = filter.select(std::iter::once(ServiceEntry::from(found)));
-                Ok::<_, MethodError>(selected.first().map(msgpack::encode).unwrap_or_default())
-            })
+            last.cloned()
+                .unwrap_or_default()
+                .next(found, [&[]; 3], |found| Ok::<_, MethodError>(msgpack::encode(&ServiceEntry::from(found))))
         };
         let query = context.cache.query(&incoming.backend, &call);
         let rows = query.render(&format!("rpc {variant:?}"), &Renderings::default(), reply, render).await?;
@@ -101,7 +102,7 @@ pub(crate) async fn service_health(context: &Context, mut incoming: Incoming) ->
     };
     found.retain(is_wanted);
     incoming.sort(&mut found, |found| &found.node.fields.name).await;
-    Ok(meta.with("Nodes", &filter.select(found.iter().map(ServiceEntry::from))))
+    Ok(meta.with("Nodes", &Vec::from_iter(found.iter().map(ServiceEntry::from))))
 }
 
 async fn encode_checks(
@@ -112,5 +113,5 @@ async fn encode_checks(
     services: &[Arc<Service>],
 ) -> Vec<u8> {
     incoming.sort(&mut checks, |check| &check.node).await;
-    meta.with("HealthChecks", &filter.select(checks.iter().map(|check| check.to_consul_with(services))))
+    meta.with("HealthChecks", &Vec::from_iter(filter.select(&checks).map(|check| check.to_consul_with(services))))
 }

@@ -2,18 +2,24 @@
 
 use std::sync::Arc;
 
-use agent_backend::calls::health::{ListCheckAges, ListHealthChanges};
+use agent_backend::calls::health::{ListChangedChecks, ListCheckAges, ListHealthChanges};
 use agent_backend::operations::changes::ListChanges;
+use agent_runtime::bulk;
+use agent_store::query::ChangedChecks;
 use axum::response::Response;
-use shared_api::changes::{Kind, LockChange, Object};
+use shared_api::changes::{ChecksByNode, Kind, LockChange, Object};
 use shared_time::WallTime;
 
+use super::convert;
 use super::kv::history::{conflict, invalid, number};
-use crate::handler::error::ErrorResponse;
+use crate::handler::error::{Error, ErrorResponse};
 use crate::handler::request::ApiRequest;
 use crate::handler::response::{self, QueryMeta};
 
 const TOKENS_PATH: &str = "/v1/acl/tokens";
+const ALL_CHECKS_PATH: &str = "/v1/health/state/any";
+/// The usual length of a check in JSON.
+const CHECK_BYTES: usize = 400;
 const SESSIONS_PATH: &str = "/v1/session/list";
 
 pub(crate) async fn list(request: ApiRequest) -> Result<Response, ErrorResponse> {
@@ -45,6 +51,22 @@ pub(crate) async fn checks(request: ApiRequest) -> Result<Response, ErrorRespons
     let mut ages = reply.answer;
     ages.checks.retain(|check| !request.context.is_blocked(&checks_path(&check.node)));
     response::json_with_meta(&request, meta, &ages)
+}
+
+/// `/v1/changes/checks-by-node`: lists the checks of the nodes on which one has changed since `?index`.
+pub(crate) async fn checks_by_node(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    if request.context.is_blocked(ALL_CHECKS_PATH) {
+        return Err(Error::EndpointBlocked.into());
+    }
+    let params = request.read_params()?;
+    let reply = request.read(ListChangedChecks { after: params.index }, params).await.map_err(conflict)?;
+    let meta = QueryMeta::new(&reply);
+    let ChangedChecks { nodes, checks } = reply.answer;
+    bulk::run(checks.len() * CHECK_BYTES, || {
+        let checks = checks.iter().map(|check| convert::check(check)).collect();
+        response::json_with_meta(&request, meta, &ChecksByNode { nodes, checks })
+    })
+    .await
 }
 
 /// `/v1/changes/health`: lists the status changes of checks in the last hour, or those from a time on.

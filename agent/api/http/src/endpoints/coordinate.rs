@@ -24,18 +24,22 @@ fn check_coordinates_enabled(request: &ApiRequest) -> Result<(), Error> {
 }
 
 /// Waits as the blocking parameters ask, then returns the coordinates of all nodes, and whether the ACLs of a server
-/// left any out.
-async fn entries(request: &ApiRequest, params: ReadParams) -> Result<(QueryMeta, Vec<CoordinateEntry>, bool), Error> {
+/// left any out. With `node`, those of other nodes may be missing.
+async fn entries(
+    request: &ApiRequest,
+    node: Option<&str>,
+    params: ReadParams,
+) -> Result<(QueryMeta, Vec<CoordinateEntry>, bool), Error> {
     if request.backend.is_remote() {
         let reading = request.stop.run_until_cancelled(request.backend.call(ListCoordinates, params.to_options()));
         let reply = reading.await.ok_or(Error::ShuttingDown)??;
         return Ok((QueryMeta::of_gossip(reply.index, reply.known_leader), reply.answer, reply.is_filtered));
     }
     let lan = &request.context.lan;
-    let reading = request.stop.run_until_cancelled(request.backend.node_coordinates(lan, params.to_options()));
+    let reading = request.stop.run_until_cancelled(request.backend.node_coordinates(lan, node, params.to_options()));
     let coordinates = match reading.await {
         Some(coordinates) => coordinates,
-        None => request.backend.node_coordinates(lan, ReadOptions::STALE).await,
+        None => request.backend.node_coordinates(lan, node, ReadOptions::STALE).await,
     };
     let within = request.backend.widen(LEADER_TIME_MAX);
     let peers = tokio::time::timeout(within, request.backend.raft_peers(Consistency::Stale)).await;
@@ -58,7 +62,8 @@ pub(super) async fn nodes(request: ApiRequest) -> Result<Response, ErrorResponse
     check_coordinates_enabled(&request)?;
     let params = request.read_params()?;
     request.check_servers().map_err(ErrorResponse::with_query_meta)?;
-    let (meta, mut entries, is_filtered) = entries(&request, params).await.map_err(ErrorResponse::with_query_meta)?;
+    let (meta, mut entries, is_filtered) =
+        entries(&request, None, params).await.map_err(ErrorResponse::with_query_meta)?;
     let token = request.authorizer().await.map_err(|error| request.server_error(error))?;
     let token = ReadFilter::new(&token);
     entries.retain(|entry| !is_other_segment(&request) && token.reads(Resource::Node, &entry.node));
@@ -70,7 +75,8 @@ pub(super) async fn node(request: ApiRequest) -> Result<Response, ErrorResponse>
     let params = request.read_params()?;
     request.check_servers().map_err(ErrorResponse::with_query_meta)?;
     require_node(&request, &request.tail, Access::Read).await?;
-    let (meta, mut entries, _) = entries(&request, params).await.map_err(ErrorResponse::with_query_meta)?;
+    let (meta, mut entries, _) =
+        entries(&request, Some(&request.tail), params).await.map_err(ErrorResponse::with_query_meta)?;
     require_node(&request, &request.tail, Access::Read).await?;
     entries.retain(|entry| agent_store::is_same_name(&entry.node, &request.tail) && !is_other_segment(&request));
     if entries.is_empty() {
@@ -157,5 +163,6 @@ pub(super) async fn near(request: &ApiRequest) -> Option<Distances> {
         return request.backend.distances_from(lan, name).await;
     }
     let stored = request.context.discovery.cache.coordinates(&request.backend).await.unwrap_or_default();
-    distances_among(lan, &stored, name).await
+    let find = move |node: &str| Some(stored[stored.binary_search_by_key(&node, |entry| &entry.node).ok()?].coord);
+    distances_among(lan, Box::new(find), name).await
 }

@@ -195,6 +195,7 @@ pub(crate) static ENDPOINTS: &[Endpoint] = endpoints![
     "/v1/catalog/services"                     GET                 : ByRequest     => catalog::services [FastPath RejectsNs Relayed],
     "/v1/changes"                              GET                 : ByRequest     => changes::list [RejectsNs],
     "/v1/changes/checks"                       GET                 : ByRequest     => changes::checks [RejectsNs],
+    "/v1/changes/checks-by-node"               GET                 : ByRequest     => changes::checks_by_node [RejectsNs],
     "/v1/changes/health"                       GET                 : ByRequest     => changes::health [RejectsNs],
     "/v1/config"                               PUT                 : Nothing       => unsupported::config_put,
     "/v1/config/"                              GET DELETE          : ByRequest     => unsupported::config [RejectsNs],

@@ -166,6 +166,7 @@ pub(super) const CASES: &[(&str, &str, &str, Without)] = &[
     ("GET /v1/event/list", "", r#"event "deploy" { policy = "read" }"#, Filtered("deploy")),
     ("GET /v1/health/checks/web", "", READ_WEB_ON_NODE, Filtered("web-up")),
     ("GET /v1/changes/checks", "", READ_WEB_ON_NODE, Filtered("web-up")),
+    ("GET /v1/changes/checks-by-node", "", READ_WEB_ON_NODE, Filtered("web-up")),
     ("GET /v1/changes/health", "", READ_WEB_ON_NODE, Filtered("web-up")),
     ("GET /v1/changes", "", READ_WEB_ON_NODE, Filtered("web-up")),
     ("GET /v1/changes", "", r#"key "a" { policy = "read" }"#, Filtered("\"a\"")),

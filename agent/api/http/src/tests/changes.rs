@@ -1,7 +1,8 @@
 //! `/v1/changes`: authors, the cursor, and blocked endpoints. `access_control.rs` has the filter of the rows.
 
 use agent_store::command::{AssignClusterId, Command};
-use shared_api::changes::{HealthChanges, RecentChanges};
+use shared_api::changes::{ChecksByNode, HealthChanges, RecentChanges};
+use shared_api::health::HealthCheck;
 
 use super::access_control::server;
 use super::test_server::TestServer;
@@ -57,5 +58,34 @@ async fn the_changes_of_health_begin_at_the_given_time() {
     }
     let refusal = server.send("GET /v1/changes/health?from=today", "", &headers).await.body;
     assert!(refusal.contains("invalid from"), "{refusal}");
+    server.shut_down().await;
+}
+
+#[tokio::test]
+async fn only_the_checks_of_changed_nodes_follow_an_index() {
+    let mut server = server().await;
+    let token = server.create_token(1 << 100, r#"node_prefix "far" { policy = "write" }"#).await;
+    let headers = [("x-consul-token", token.as_str())];
+    let register = async |server: &TestServer, node: &str, output: &str| {
+        let check = format!(r#"{{"CheckID": "up", "Output": "{output}"}}"#);
+        let body = format!(r#"{{"Node": "{node}", "Address": "192.0.2.1", "Check": {check}}}"#);
+        server.send("PUT /v1/catalog/register", &body, &headers).await;
+    };
+    let read = async |server: &TestServer, index: u64| {
+        let response = server.send(&format!("GET /v1/changes/checks-by-node?index={index}"), "", &headers).await;
+        let ChecksByNode::<HealthCheck> { nodes, checks } = serde_json::from_str(&response.body).expect("checks");
+        let newest = checks.iter().map(|check| check.modify_index).max().expect("a check");
+        (nodes, Vec::from_iter(checks.into_iter().map(|check| check.output)), newest)
+    };
+    register(&server, "far-1", "one").await;
+    register(&server, "far-2", "two").await;
+    let (nodes, outputs, index) = read(&server, 0).await;
+    assert_eq!((nodes, outputs), (None, vec!["one".to_owned(), "two".to_owned()]));
+    register(&server, "far-1", "three").await;
+    let (nodes, outputs, _) = read(&server, index).await;
+    assert_eq!((nodes, outputs), (Some(vec!["far-1".to_owned()]), vec!["three".to_owned()]));
+    server.context_mut().requests.block_endpoints.push("/v1/health/".to_owned());
+    let refusal = server.send("GET /v1/changes/checks-by-node", "", &headers).await.body;
+    assert!(refusal.contains("blocked"), "{refusal}");
     server.shut_down().await;
 }

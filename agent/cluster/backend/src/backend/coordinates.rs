@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::future::pending;
 use std::time::Duration;
 
-use agent_gossip::{Distances, Gossip};
+use agent_gossip::{CoordinateLookup, Distances, Gossip};
 use agent_rpc::msgpack::StructWriter;
 use agent_store::{Topic, fold_name, is_same_name};
 use futures_util::FutureExt;
@@ -41,10 +41,15 @@ impl NodeCoordinates {
 }
 
 impl Backend {
-    /// Reads the coordinates of all nodes, and blocks as `options` ask.
-    pub fn node_coordinates<'a>(&'a self, lan: &'a Gossip, options: ReadOptions) -> BoxFuture<'a, NodeCoordinates> {
+    /// Reads the coordinate of one node, or those of all, and blocks as `options` ask.
+    pub fn node_coordinates<'a>(
+        &'a self,
+        lan: &'a Gossip,
+        node: Option<&'a str>,
+        options: ReadOptions,
+    ) -> BoxFuture<'a, NodeCoordinates> {
         async move {
-            let known = self.current_coordinates(lan).await;
+            let known = self.current_coordinates(lan, node).await;
             if known.index() > options.min_index {
                 return known;
             }
@@ -61,15 +66,15 @@ impl Backend {
                 () = lan.coordinates_after(gossip_index, wait) => {}
                 () = stored_change => {}
             }
-            self.current_coordinates(lan).await
+            self.current_coordinates(lan, node).await
         }
         .boxed()
     }
 
-    /// The distances of all nodes from this one. `None` if the node has no coordinate.
+    /// On a server, the distances of all nodes from this one. `None` if the node has no coordinate.
     pub async fn distances_from(&self, lan: &Gossip, node: &str) -> Option<Distances> {
-        let stored = self.stored_coordinates().await.map(|reply| reply.answer).unwrap_or_default();
-        distances_among(lan, &stored, node).await
+        let store = self.local_server()?.store();
+        distances_among(lan, Box::new(move |name| Some(store.coordinate(name)?.coord)), node).await
     }
 
     /// Sets the valid coordinate of a node. The caller has checked that the token may write the node.
@@ -95,13 +100,17 @@ impl Backend {
         Ok(())
     }
 
-    async fn current_coordinates(&self, lan: &Gossip) -> NodeCoordinates {
-        let stored = self.stored_coordinates().await;
+    async fn current_coordinates(&self, lan: &Gossip, node: Option<&str>) -> NodeCoordinates {
+        let stored = self.stored_coordinates(node).await;
         let is_complete = stored.is_ok();
         let stored = stored.unwrap_or_else(|_| Reply::without_index(Vec::new()));
         let pool = lan.coordinates().await;
-        let all: BTreeMap<_, _> = by_precedence(lan, pool.members, &stored.answer)
-            .map(|(node, coordinate)| (fold_name(&node), entry(node, coordinate)))
+        let (of_left, of_present) = by_presence(lan, pool.members);
+        let of_stored = stored.answer.into_iter().map(|entry| (entry.node, entry.coord));
+        // The last coordinate of a node counts.
+        let all: BTreeMap<_, _> = (of_left.into_iter().chain(of_stored).chain(of_present))
+            .filter(|(name, _)| node.is_none_or(|node| is_same_name(name, node)))
+            .map(|(name, coordinate)| (fold_name(&name), entry(name, coordinate)))
             .collect();
         NodeCoordinates {
             entries: all.into_values().collect(),
@@ -112,12 +121,14 @@ impl Backend {
         }
     }
 
-    /// Reads the coordinates that the servers store. On a server, ACLs hide none of them.
-    pub async fn stored_coordinates(&self) -> Result<Reply<Vec<CoordinateEntry>>, Error> {
+    /// Reads the coordinates that the servers store. On a server, ACLs hide none of them, and `node` selects one.
+    pub async fn stored_coordinates(&self, node: Option<&str>) -> Result<Reply<Vec<CoordinateEntry>>, Error> {
         if let Some(server) = self.local_server() {
             let store = server.store();
             let index = store.index_of(&Topic::Coordinates);
-            return Ok(Reply { index, ..Reply::without_index(store.coordinates()) });
+            let entries =
+                node.map_or_else(|| store.coordinates(), |node| Vec::from_iter(store.coordinate(node).cloned()));
+            return Ok(Reply { index, ..Reply::without_index(entries) });
         }
         let reply = timeout(self.widen(STORED_TIME_MAX), self.call(ListCoordinates, ReadOptions::STALE)).await;
         reply.unwrap_or_else(|_| Err(Error::Unreachable("no server has sent the coordinates in time".to_owned())))
@@ -125,22 +136,22 @@ impl Backend {
 }
 
 /// The distances of the members and of the nodes in `stored` from one of them. `None` if that has no coordinate.
-pub async fn distances_among(lan: &Gossip, stored: &[CoordinateEntry], node: &str) -> Option<Distances> {
-    Distances::from_node(node, by_precedence(lan, lan.coordinates().await.members, stored))
+pub async fn distances_among(lan: &Gossip, stored: CoordinateLookup, node: &str) -> Option<Distances> {
+    let (mut members, of_present) = by_presence(lan, lan.coordinates().await.members);
+    members.retain(|(name, _)| stored(&fold_name(name)).is_none());
+    members.extend(of_present);
+    Distances::from_node(node, members, stored)
 }
 
-/// Orders the coordinates so that the last one of a node counts. A node may have got an agent after its coordinate was
-/// stored, or have become external after its agent left.
-fn by_precedence<'a>(
-    lan: &Gossip,
-    gossiped: Vec<(String, Coordinate)>,
-    stored: &'a [CoordinateEntry],
-) -> impl Iterator<Item = (String, Coordinate)> + use<'a> {
+type Gossiped = Vec<(String, Coordinate)>;
+
+/// Splits the coordinates of the members that have left from the others. A stored coordinate counts only for the
+/// former: a node may have got an agent after its coordinate was stored, or have become external after its agent left.
+fn by_presence(lan: &Gossip, gossiped: Gossiped) -> (Gossiped, Gossiped) {
     let members = lan.members().borrow().clone();
     let left: HashSet<&str> =
         members.iter().filter(|it| it.status == MemberStatus::Left).map(|it| it.name.as_str()).collect();
-    let (of_left, of_present): (Vec<_>, Vec<_>) = gossiped.into_iter().partition(|(node, _)| left.contains(&**node));
-    of_left.into_iter().chain(stored.iter().map(|entry| (entry.node.clone(), entry.coord))).chain(of_present)
+    gossiped.into_iter().partition(|(node, _)| left.contains(&**node))
 }
 
 fn entry(node: String, coord: Coordinate) -> CoordinateEntry {

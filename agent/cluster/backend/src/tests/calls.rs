@@ -22,11 +22,13 @@ use uuid::Uuid;
 
 use crate::backend::Backend;
 use crate::requests::ReadOptions;
+use crate::requests::calls::FilterHint;
 use crate::requests::calls::Read;
 use crate::requests::calls::acl::{
     ExpiringTokens, PolicyList, PolicyRead, ResolveToken, RoleList, RoleRead, TokenList, TokenRead,
 };
 use crate::requests::calls::ca::{ConfigurationRead, RootList};
+use crate::requests::calls::catalog::MatchingNodes;
 use crate::requests::calls::catalog::{
     AtAddress, CatalogNode, ListNodes, ListServices, MatchingServices, NodeDump, NodeInfo, ServiceNodes,
 };
@@ -117,7 +119,7 @@ fn log() -> Vec<Command> {
 macro_rules! for_each_call {
     (|$call:ident| $check:expr) => {
         for_each_call!(@each |$call| $check;
-            ListNodes::default(), ListNodes { node_meta: zone("y") },
+            ListNodes::default(), ListNodes { node_meta: zone("y"), filter: FilterHint(text("Meta.zone == y")) },
             ListServices::default(), ListServices { node_meta: zone("y") },
             MatchingServices { node_meta: zone("y"), filter: text("t in ServiceTags") },
             CatalogNode { node: text("N") }, NodeInfo { node: text("N") }, NodeDump,
@@ -126,7 +128,9 @@ macro_rules! for_each_call {
             NodeChecks { node: text("N") },
             ServiceChecks { service: text("Web"), node_meta: NodeMeta::new() },
             ServiceChecks { service: text("Web"), node_meta: zone("y") },
-            ChecksInState::default(), ChecksInState { state: Some(CheckStatus::Warning), node_meta: zone("y") },
+            ChecksInState::default(), ChecksInState { state: Some(CheckStatus::Warning), node_meta: zone("y"), ..Default::default() },
+            ChecksInState { filter: FilterHint(text("Status == warning")), ..Default::default() },
+            MatchingNodes { filter: FilterHint(text("Meta.zone == y")) },
             ServiceHealth::of("Web"), ServiceHealth { node_meta: zone("y"), ..ServiceHealth::of("web") },
             KvGet { key: text("a/b") }, KvList { prefix: text("a") }, KvKeys { prefix: text("a"), separator: text("/") },
             HistoryQuery { keys: Selection::Prefix(text("a/")), view: View::Versions, offset: 0, limit: 10 },

@@ -106,7 +106,7 @@ fn queries_have_the_arguments_of_a_genuine_client() {
     }
     check! {
         ListNodes::default() => "Catalog.ListNodes",
-        ListNodes { node_meta: [(text("a"), text("b"))].into() } => "Catalog.ListNodes",
+        ListNodes { node_meta: [(text("a"), text("b"))].into(), ..Default::default() } => "Catalog.ListNodes",
         ListServices::default() => "Catalog.ListServices",
         ServiceNodes { service: service(), tag: Some(text("a")), ..Default::default() } => "Catalog.ServiceNodes",
         NodeChecks { node: text("n") } => "Health.NodeChecks",

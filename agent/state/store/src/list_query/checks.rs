@@ -8,20 +8,28 @@ use shared_lists::rows::check::CheckRow;
 
 use super::super::catalog::Catalog;
 use super::super::list::{HealthCounts, ListPage, ListQuery, ListRows, check_row};
-use super::super::record::{Check, CheckStatus};
-use super::{count, take};
+use super::super::record::Check;
+use super::super::viewer::Viewer;
+use super::{count, nodes, take};
 
-pub(super) fn list(catalog: &Catalog, query: &ListQuery) -> ListPage {
+pub(super) fn list(catalog: &Catalog, viewer: Viewer<'_>, query: &ListQuery) -> ListPage {
     let filter = Filter::of::<CheckRow<'_>>(&query.filter);
-    let mut counts = HealthCounts::default();
-    let mut rows: Vec<&Arc<Check>> = Vec::new();
-    for check in catalog.nodes.values().flat_map(|row| row.checks.values()) {
-        counts.add(check.fields.status);
-        if check.fields.status != CheckStatus::Passing && filter.admits(&check_row(check)) {
-            rows.push(check);
-        }
-    }
+    let counts = counts(catalog, viewer);
+    let failing = catalog.failing_checks().filter(|(row, _)| viewer.reads_node(&row.node.fields.name));
+    let failing = failing.map(|(_, check)| check).filter(|check| viewer.reads_owner_of(check));
+    let rows: Vec<&Arc<Check>> = failing.filter(|check| filter.admits(&check_row(check))).collect();
     let matched = count(rows.len());
     let rows = take(sort(rows, &query.order, |check| check_row(check)), query).into_iter().cloned().collect();
     ListPage { total: counts.total(), matched, counts, rows: ListRows::Problems(rows), ..ListPage::default() }
+}
+
+fn counts(catalog: &Catalog, viewer: Viewer<'_>) -> HealthCounts {
+    if viewer.reads_all_nodes() && viewer.reads_all_services() {
+        return catalog.derived.checks;
+    }
+    let mut counts = HealthCounts::default();
+    for row in catalog.nodes.values().filter(|row| viewer.reads_node(&row.node.fields.name)) {
+        counts.merge(nodes::check_counts(row, viewer));
+    }
+    counts
 }

@@ -6,11 +6,16 @@ use shared_lists::rows::key::{Entry, KeyRow};
 
 use super::super::kv::{FolderItem, Kv};
 use super::super::list::{ListPage, ListQuery, ListRows, ListedEntry, ListedKey};
+use super::super::viewer::Viewer;
 use super::{count, take};
 
-pub(super) fn list(kv: &Kv, prefix: &str, query: &ListQuery) -> ListPage {
+pub(super) fn list(kv: &Kv, viewer: Viewer<'_>, prefix: &str, query: &ListQuery) -> ListPage {
     let filter = Filter::of::<KeyRow<'_>>(&query.filter);
-    let mut rows: Vec<_> = kv.folder(prefix).collect();
+    let is_listed = |item: &FolderItem<'_>| match item {
+        FolderItem::Key(entry) => viewer.lists_key(&entry.key),
+        FolderItem::Folder(folder) => kv.with_prefix(folder).any(|entry| viewer.lists_key(&entry.key)),
+    };
+    let mut rows: Vec<_> = kv.folder(prefix).filter(is_listed).collect();
     let total = count(rows.len());
     rows.retain(|item| filter.admits(&row(prefix, item)));
     let matched = count(rows.len());

@@ -16,23 +16,25 @@ use super::Store;
 use super::catalog::NodeRow;
 use super::list::{ListOf, ListPage, ListQuery, ListRows, check_row, instance_row};
 use super::record::{Check, Service};
+use super::viewer::Viewer;
 
 /// The most rows of a page, whatever the request says.
 const ROWS_MAX: usize = 500;
 
 /// Answers a page of a list.
-pub(super) fn list(store: &Store, query: &ListQuery) -> ListPage {
+pub(super) fn list(store: &Store, viewer: Viewer<'_>, query: &ListQuery) -> ListPage {
+    let catalog = &store.catalog;
     let mut page = match &query.of {
-        ListOf::Services => services::list(&store.catalog, query),
-        ListOf::Instances { service } => instances::list(&store.catalog, service, query),
-        ListOf::Nodes { members, build } => nodes::list(&store.catalog, members, build, query),
+        ListOf::Services => services::list(catalog, viewer, query),
+        ListOf::Instances { service } => instances::list(catalog, viewer, service, query),
+        ListOf::Nodes { members, build } => nodes::list(catalog, viewer, members, build, query),
         ListOf::Node { node } => {
-            ListPage { rows: ListRows::Node(store.catalog.node_health(node)), ..ListPage::default() }
+            ListPage { rows: ListRows::Node(nodes::one(catalog, viewer, node)), ..ListPage::default() }
         }
-        ListOf::Problems => checks::list(&store.catalog, query),
-        ListOf::Keys { prefix } => keys::list(&store.kv, prefix, query),
-        ListOf::Sessions => sessions::list(store, query),
-        ListOf::Locks => sessions::locks(store, query),
+        ListOf::Problems => checks::list(catalog, viewer, query),
+        ListOf::Keys { prefix } => keys::list(&store.kv, viewer, prefix, query),
+        ListOf::Sessions => sessions::list(store, viewer, query),
+        ListOf::Locks => sessions::locks(store, viewer, query),
     };
     page.histories = match &page.rows {
         ListRows::Problems(checks) => store.catalog.status_changes.histories(checks.iter()),

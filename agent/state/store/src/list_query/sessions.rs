@@ -9,6 +9,7 @@ use shared_lists::rows::session::{LockRow, SessionRow};
 use super::super::Store;
 use super::super::list::{ListPage, ListQuery, ListRows, ListedLock, ListedSession, session_row};
 use super::super::record::Session;
+use super::super::viewer::Viewer;
 use super::{count, take};
 
 /// A session with its ID as text, and the keys that it holds.
@@ -18,9 +19,9 @@ struct Holder<'a> {
     keys: Vec<&'a str>,
 }
 
-pub(super) fn list(store: &Store, query: &ListQuery) -> ListPage {
+pub(super) fn list(store: &Store, viewer: Viewer<'_>, query: &ListQuery) -> ListPage {
     let filter = Filter::of::<SessionRow<'_>>(&query.filter);
-    let all = holders(store);
+    let all = holders(store, viewer);
     let rows: Vec<_> = all.iter().filter(|holder| filter.admits(&holder.row())).collect();
     let matched = count(rows.len());
     let rows = take(sort(rows, &query.order, |holder| holder.row()), query);
@@ -29,9 +30,9 @@ pub(super) fn list(store: &Store, query: &ListQuery) -> ListPage {
 }
 
 /// The locked keys with their holders.
-pub(super) fn locks(store: &Store, query: &ListQuery) -> ListPage {
+pub(super) fn locks(store: &Store, viewer: Viewer<'_>, query: &ListQuery) -> ListPage {
     let filter = Filter::of::<LockRow<'_>>(&query.filter);
-    let holders = holders(store);
+    let holders = holders(store, viewer);
     let mut rows: Vec<_> = holders.iter().flat_map(|it| it.keys.iter().map(move |key| (*key, it))).collect();
     let total = count(rows.len());
     rows.retain(|(key, holder)| filter.admits(&holder.lock_row(key)));
@@ -42,10 +43,10 @@ pub(super) fn locks(store: &Store, query: &ListQuery) -> ListPage {
     ListPage { total, matched, rows: ListRows::Locks(rows.collect()), ..ListPage::default() }
 }
 
-fn holders(store: &Store) -> Vec<Holder<'_>> {
+fn holders<'a>(store: &'a Store, viewer: Viewer<'_>) -> Vec<Holder<'a>> {
     let mut holders = Vec::new();
-    for session in store.sessions.all() {
-        let keys = store.kv.held_by(&session.fields.id).map(|key| &**key).collect();
+    for session in store.sessions.all().filter(|session| viewer.reads_sessions_of(&session.fields.node)) {
+        let keys = store.kv.held_by(&session.fields.id).map(|key| &**key).filter(|key| viewer.lists_key(key)).collect();
         holders.push(Holder { session, id: session.fields.id.to_string(), keys });
     }
     holders

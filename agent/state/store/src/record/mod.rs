@@ -12,6 +12,7 @@ mod acl_hash;
 mod address;
 mod autopilot;
 mod check;
+mod filter_fields;
 mod health;
 mod invalid;
 mod kv;
@@ -27,6 +28,7 @@ pub use self::acl::{
 };
 pub use self::autopilot::{AutopilotEntry, AutopilotFields};
 pub use self::check::{Check, CheckFields, CheckStatus, CheckTiming};
+pub use self::filter_fields::Joined;
 pub use self::health::{InstanceHealth, NodeHealth};
 pub use self::invalid::InvalidRecord;
 pub use self::kv::KvEntry;

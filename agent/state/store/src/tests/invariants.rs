@@ -23,6 +23,25 @@ fn the_next_command_finds_an_instance_that_its_service_lacks() {
 }
 
 #[test]
+#[should_panic(expected = "the indexes and counts of the catalog differ")]
+fn a_wrong_count_breaks_an_invariant() {
+    let mut replica = with_instance();
+    replica.store.catalog.derived.instances += 1;
+    replica.store.assert_invariants();
+}
+
+#[test]
+#[should_panic(expected = "the kept tags of \"web\" are outdated")]
+fn tags_that_outlast_a_change_break_an_invariant() {
+    let mut replica = with_instance();
+    replica.store.assert_invariants();
+    let outdated = replica.store.catalog.services["web"].tags.clone();
+    replica.register(Registration { service: Some(service("web", "web", &["new"])), ..node("n", "10.0.0.1") });
+    Arc::make_mut(&mut replica.store.catalog.services["web"]).tags = outdated;
+    replica.store.assert_invariants();
+}
+
+#[test]
 #[should_panic(expected = "without a notification")]
 fn an_index_that_moves_silently_breaks_an_invariant() {
     let before = Store::default().indexes_of_tables();

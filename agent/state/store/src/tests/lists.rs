@@ -1,12 +1,14 @@
 //! Pages of lists: filters, orders, counts and the rows that leave the state.
 
+use shared_acl::{Authorizer, DefaultPolicy, ReadFilter, Resource, Rules};
 use shared_api::registration::AGENT_METADATA;
 use shared_events::MemberStatus;
 use uuid::Uuid;
 
-use super::super::command::{LockFields, SessionCommand, SessionFields};
+use super::super::command::{Deregistration, LockFields, SessionCommand, SessionFields};
 use super::*;
 use crate::list::{HealthCounts, ListOf, ListPage, ListQuery, ListRows, ListedMember, ListedNode};
+use crate::query::NodeHealth;
 
 /// Three nodes in two racks: `web` runs on all of them, `db` on the last.
 fn replica() -> Replica {
@@ -289,5 +291,61 @@ fn a_page_of_a_large_catalog_is_short() {
     ] {
         let page = list(&replica, ListQuery { skip: 20, rows_max: 30, ..query(of, "", "") });
         assert_eq!((page.total, page.matched, names(&page).len()), (total, total, 30));
+    }
+}
+
+/// Removes what a token may not read, as commands would.
+fn without_hidden_rows(mut replica: Replica, token: &ReadFilter<'_>) -> Replica {
+    for NodeHealth { node, services, .. } in replica.store.node_dump() {
+        let node = &node.fields.name;
+        for service in services.iter().filter(|service| !token.reads(Resource::Service, &service.fields.name)) {
+            let service_id = service.fields.id.clone();
+            replica.apply(Command::Deregister(Deregistration::Service { node: node.clone(), service_id }));
+        }
+        if !token.reads(Resource::Node, node) {
+            replica.apply(Command::Deregister(Deregistration::Node { node: node.clone() }));
+        }
+    }
+    for entry in replica.store.kv_entries("").iter().filter(|entry| !token.reads(Resource::Key, &entry.key)) {
+        replica.apply(Command::Kv(KvCommand::Delete { key: entry.key.clone() }));
+    }
+    replica
+}
+
+#[test]
+fn each_token_gets_the_lists_of_a_state_without_its_hidden_rows() {
+    let with_keys = || {
+        let mut replica = replica();
+        for key in ["a/1", "a/2", "b/1", "c"] {
+            replica.apply(set(key, "v"));
+        }
+        replica
+    };
+    let whole = with_keys().store;
+    let subjects =
+        [r#"node "n1""#, r#"node "n3""#, r#"service "web""#, r#"service "db""#, r#"key "a/1""#, r#"key_prefix "b""#];
+    let lists = [
+        ListOf::Services,
+        ListOf::Instances { service: "web".to_owned() },
+        ListOf::Nodes { members: Vec::new(), build: String::new() },
+        ListOf::Node { node: "n3".to_owned() },
+        ListOf::Problems,
+        ListOf::Keys { prefix: String::new() },
+        ListOf::Keys { prefix: "a/".to_owned() },
+    ];
+    for subset in 0..1 << subjects.len() {
+        let denied = subjects.iter().enumerate().filter(|(bit, _)| subset & (1 << bit) != 0);
+        let rules: Vec<_> = denied.map(|(_, subject)| format!(r#"{subject} {{ policy = "deny" }}"#)).collect();
+        let token = Authorizer::new([&Rules::parse(&rules.join("\n")).expect("rules")], DefaultPolicy::Allow);
+        let visible = without_hidden_rows(with_keys(), &ReadFilter::new(&token)).store;
+        for (of, filter) in lists.iter().flat_map(|of| ["", "meta.rack=3", "web", "tag=n3"].map(|it| (of, it))) {
+            let query = query(of.clone(), filter, "");
+            let page = whole.readable_list(&query, &ReadFilter::new(&token));
+            assert_eq!(page, visible.list(&query), "{query:?} with {rules:?}");
+        }
+        let filter = ReadFilter::new(&token);
+        assert_eq!(whole.readable_kv_keys("", "/", &filter), visible.kv_keys("", "/"), "{rules:?}");
+        assert_eq!(filter.is_filtered(), visible.key_count() < whole.key_count(), "{rules:?}");
+        assert_eq!(whole.instance_counts(&filter), visible.instance_counts(&filter), "{rules:?}");
     }
 }

@@ -2,11 +2,13 @@
 
 mod acl;
 mod acl_formats;
+mod changed_checks;
 mod changed_objects;
 mod check_and_set;
 mod coordinates;
 mod digest;
 mod expansion;
+mod filter_fields;
 mod formats;
 mod history;
 mod history_timeline;

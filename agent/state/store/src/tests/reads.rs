@@ -60,7 +60,7 @@ pub(super) fn kv_list(prefix: &'static str) -> Read {
 }
 
 pub(super) fn kv_keys(prefix: &'static str, separator: &'static str) -> Read {
-    Read::new(Topic::KvPrefix(prefix.to_owned()), move |store| store.kv_keys(prefix, separator, |_| true))
+    Read::new(Topic::KvPrefix(prefix.to_owned()), move |store| store.kv_keys(prefix, separator))
 }
 
 pub(super) fn autopilot() -> Read {

@@ -93,7 +93,7 @@ fn check_keys(prefix: &str, separator: &str, index: u64, expected: &[&str]) {
         replica.apply(set(key, "1"));
     }
     let seen = replica.store.index_of(&Topic::KvPrefix(prefix.to_owned()));
-    let keys = replica.store.kv_keys(prefix, separator, |_| true);
+    let keys = replica.store.kv_keys(prefix, separator);
     assert_eq!((seen, keys.iter().map(String::as_str).collect::<Vec<_>>()), (index, expected.to_vec()));
 }
 

@@ -78,6 +78,6 @@ impl ApiRequest {
     }
 
     pub(super) fn check_with_id(&self, id: &str) -> Option<CheckFields> {
-        self.context.local.checks().into_iter().map(|(check, _)| check).find(|check| check.id == id)
+        self.context.local.with_state(|state| state.checks().get(id).cloned())
     }
 }

@@ -59,15 +59,12 @@ impl Health {
 }
 
 /// The health of a service, and the response row with its checks.
-fn service_health(
-    request: &ApiRequest,
-    service: ServiceFields,
-    checks: &[CheckFields],
-) -> Result<(Health, Value), Error> {
+fn service_health(request: &ApiRequest, service: ServiceFields) -> Result<(Health, Value), Error> {
     let applies = |check: &&CheckFields| check.service_id.is_empty() || check.service_id == service.id;
-    let relevant: Vec<_> = checks.iter().filter(applies).collect();
-    let health = Health::of(relevant.iter().copied());
-    let rows: Vec<_> = relevant.iter().map(|check| check_row(request, check, &service)).collect();
+    let local = &request.context.local;
+    let checks = local.with_state(|state| Vec::from_iter(state.checks().values().filter(applies).cloned()));
+    let health = Health::of(checks.iter());
+    let rows: Vec<_> = checks.iter().map(|check| check_row(request, check, &service)).collect();
     let service = serde_json::to_value(agent_service(service, &request.context.node.datacenter))?;
     Ok((health, json!({"AggregatedStatus": health.as_str(), "Service": service, "Checks": rows})))
 }
@@ -131,10 +128,6 @@ fn with_status(mut response: Response, code: StatusCode, reason: &str) -> Respon
     response
 }
 
-fn all_checks(request: &ApiRequest) -> Vec<CheckFields> {
-    request.context.local.checks().into_iter().map(|(check, _)| check).collect()
-}
-
 pub(crate) async fn by_id(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let id = request.tail.clone();
     if id.is_empty() {
@@ -150,7 +143,7 @@ pub(crate) async fn by_id(request: ApiRequest) -> Result<Response, ErrorResponse
         return Ok(with_status(response::json(&request, &unknown)?, StatusCode::NOT_FOUND, &reason));
     };
     request.require(Resource::Service, &service.name, Access::Read).await?;
-    let (health, row) = service_health(&request, service, &all_checks(&request))?;
+    let (health, row) = service_health(&request, service)?;
     if wants_text(&request) {
         return Ok(text_response(health.code(), health.as_str()));
     }
@@ -163,9 +156,10 @@ pub(crate) async fn by_name(request: ApiRequest) -> Result<Response, ErrorRespon
         return Err(Error::MissingId("Missing service Name").into());
     }
     request.require(Resource::Service, &name, Access::Read).await?;
-    let checks = all_checks(&request);
-    let named = request.context.local.services().into_iter().filter(|service| service.name == name);
-    let all = named.map(|service| service_health(&request, service, &checks)).collect::<Result<Vec<_>, _>>()?;
+    let is_named = |service: &&ServiceFields| service.name == name;
+    let local = &request.context.local;
+    let named = local.with_state(|state| Vec::from_iter(state.services().values().filter(is_named).cloned()));
+    let all = named.into_iter().map(|service| service_health(&request, service)).collect::<Result<Vec<_>, _>>()?;
     let worst = all.iter().map(|(health, _)| *health).max();
     let code = worst.map_or(StatusCode::NOT_FOUND, Health::code);
     let reason = worst.map_or_else(|| format!("ServiceName {name} Not Found"), |health| health.as_str().to_owned());

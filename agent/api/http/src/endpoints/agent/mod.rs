@@ -72,8 +72,7 @@ pub(crate) async fn version(request: ApiRequest) -> Result<Response, ErrorRespon
 /// Statistics by section, which `consul info` prints.
 fn stats(context: &Context) -> BTreeMap<&'static str, Value> {
     let status = context.backend.status();
-    let services = context.local.services().len();
-    let checks = context.local.checks().len();
+    let (services, checks) = context.local.with_state(|state| (state.services().len(), state.checks().len()));
     let counts = context.info.checks.counts();
     let count_of = |kind: &str| counts.get(kind).copied().unwrap_or(0).to_string();
     let mut stats = BTreeMap::from([

@@ -11,7 +11,6 @@ use axum::response::Response;
 use shared_acl::{Access, ReadFilter, Resource};
 use shared_api::agent::AgentService;
 use shared_api::catalog::{ServiceAddress, Weights};
-use shared_api::health::HealthCheck;
 use tokio::time::{Instant, timeout_at};
 
 use super::content_hash;
@@ -25,15 +24,13 @@ const CONTENT_HASH: HeaderName = HeaderName::from_static(shared_api::query::CONT
 pub(crate) async fn services(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let token = request.authorizer().await?;
     let token = ReadFilter::new(&token);
-    let readable = request.context.local.services().into_iter();
-    let readable = readable.filter(|service| token.reads(Resource::Service, &service.name));
-    let mut services: BTreeMap<_, _> = readable
+    let filter = request.params.non_empty("filter").map(|text| Filter::compile(text, &agent_filter::SERVICE));
+    let filter = filter.transpose().map_err(Error::InvalidFilter)?;
+    let services: BTreeMap<_, _> = (request.context.local.services().into_iter())
+        .filter(|service| token.reads(Resource::Service, &service.name))
+        .filter(|service| filter.as_ref().is_none_or(|filter| filter.matches(service)))
         .map(|service| (service.id.clone(), agent_service(service, &request.context.node.datacenter)))
         .collect();
-    if let Some(text) = request.params.non_empty("filter") {
-        let filter = Filter::compile(text, &agent_filter::SERVICE).map_err(Error::InvalidFilter)?;
-        services.retain(|_, service| serde_json::to_value(service).is_ok_and(|row| filter.matches(&row)));
-    }
     response::json_filtered(&request, &token, &services)
 }
 
@@ -74,33 +71,33 @@ pub(crate) async fn service(request: ApiRequest) -> Result<Response, ErrorRespon
 pub(crate) async fn checks(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let token = request.authorizer().await?;
     let token = ReadFilter::new(&token);
-    let is_readable = |service: Option<&ServiceFields>| match service {
-        Some(service) => token.reads(Resource::Service, &service.name),
-        None => token.reads(Resource::Node, &request.context.node.name),
-    };
-    let mut checks = BTreeMap::new();
-    for (check, service) in request.context.local.checks() {
-        if !is_readable(service.as_ref()) {
-            continue;
-        }
-        let (service_name, service_tags) = service.map(|service| (service.name, service.tags)).unwrap_or_default();
-        let node = request.context.node.name.clone();
-        // As in Consul, this list leaves out the checks' definitions.
-        let fields = CheckFields { definition: String::new(), ..check };
-        let row = convert::check(&Check { node, fields, service_name, service_tags, ..Check::default() });
-        checks.insert(row.check_id.clone(), row);
-    }
+    let node = &request.context.node.name;
+    let mut checks = request.context.local.with_state(|state| {
+        let with_service = |check: &CheckFields| {
+            let service = state.services().get(&check.service_id);
+            let (service_name, service_tags) = service.map(|it| (it.name.clone(), it.tags.clone())).unwrap_or_default();
+            // As in Consul, this list leaves out the checks' definitions.
+            let fields = CheckFields { definition: String::new(), ..check.clone() };
+            Check { node: node.clone(), fields, service_name, service_tags, ..Check::default() }
+        };
+        Vec::from_iter(state.checks().values().map(with_service))
+    });
+    checks.retain(|check| match &*check.service_name {
+        "" => token.reads(Resource::Node, node),
+        service => token.reads(Resource::Service, service),
+    });
     if let Some(text) = request.params.non_empty("filter") {
         filter_checks(text, &mut checks)?;
     }
-    response::json_filtered(&request, &token, &checks)
+    let rows: BTreeMap<_, _> = checks.iter().map(|check| (&check.fields.id, convert::check(check))).collect();
+    response::json_filtered(&request, &token, &rows)
 }
 
 /// Consul evaluates the filter for each check, so that without checks it reports only syntax errors.
-fn filter_checks(text: &str, checks: &mut BTreeMap<String, HealthCheck>) -> Result<(), Error> {
+fn filter_checks(text: &str, checks: &mut Vec<Check>) -> Result<(), Error> {
     match Filter::compile(text, &agent_filter::CHECK) {
         Ok(filter) => {
-            checks.retain(|_, check| serde_json::to_value(check).is_ok_and(|row| filter.matches(&row)));
+            checks.retain(|check| filter.matches(check));
             Ok(())
         }
         Err(error) if error.is_syntax() => Err(Error::InvalidFilter(error)),

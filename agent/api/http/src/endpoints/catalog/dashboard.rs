@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use agent_backend::calls::catalog::{NodeDump, NodeInfo};
+use agent_backend::Call;
+use agent_backend::calls::catalog::{MatchingNodes, NodeDump, NodeInfo};
 use agent_cache::Encoded;
 use agent_filter::{INSTANCE, NODE_INFO, Schema};
 use agent_store::command::CheckStatus;
@@ -15,7 +16,6 @@ use futures_util::future::BoxFuture;
 use serde::Serialize;
 use serde_json::Map;
 use shared_api::catalog as api;
-use shared_api::health::ServiceEntry;
 
 use super::read::{CatalogRead, RowRenderer};
 use crate::handler::error::{Error, ErrorResponse};
@@ -25,10 +25,16 @@ use crate::handler::response;
 type Answer = Result<Response, ErrorResponse>;
 
 pub(crate) async fn nodes(request: ApiRequest) -> Answer {
-    read_dump(&request, "ui nodes", Some(&NODE_INFO), |nodes, renderer| {
-        renderer.rows(nodes.iter().map(api::NodeInfo::from))
-    })
-    .await
+    let render =
+        |nodes: Vec<NodeHealth>, renderer: &RowRenderer| renderer.rows(&nodes, |node| api::NodeInfo::from(node));
+    let filter = request.filter_hint();
+    if !filter.0.is_empty() {
+        match read_dump(&request, MatchingNodes { filter }, "ui nodes", Some(&NODE_INFO), render).await {
+            Err(ErrorResponse { error: Error::Backend(error), .. }) if error.is_unsupported() => {}
+            answer => return answer,
+        }
+    }
+    read_dump(&request, NodeDump, "ui nodes", Some(&NODE_INFO), render).await
 }
 
 pub(crate) async fn node(request: ApiRequest) -> Answer {
@@ -43,26 +49,27 @@ pub(crate) async fn node(request: ApiRequest) -> Answer {
 }
 
 pub(crate) async fn services(request: ApiRequest) -> Answer {
-    read_dump(&request, "ui services", Some(&INSTANCE), |nodes, renderer| {
-        let matches = |it: &InstanceHealth| !renderer.has_filter() || renderer.matches(&ServiceEntry::from(it));
-        let instances: Vec<_> = nodes.iter().flat_map(NodeHealth::instances).filter(matches).collect();
+    read_dump(&request, NodeDump, "ui services", Some(&INSTANCE), |nodes, renderer| {
+        let instances: Vec<_> =
+            nodes.iter().flat_map(NodeHealth::instances).filter(|it| renderer.matches(it)).collect();
         renderer.json(&summarize(&instances))
     })
     .await
 }
 
 pub(crate) async fn overview(request: ApiRequest) -> Answer {
-    read_dump(&request, "ui overview", None, |nodes, renderer| renderer.json(&count_by_status(&nodes))).await
+    read_dump(&request, NodeDump, "ui overview", None, |nodes, renderer| renderer.json(&count_by_status(&nodes))).await
 }
 
 async fn read_dump(
     request: &ApiRequest,
+    call: impl Call<Reply = Vec<NodeHealth>>,
     view: &'static str,
     schema: Option<&'static Schema>,
     render: fn(Vec<NodeHealth>, &RowRenderer) -> Result<Encoded, Error>,
 ) -> Answer {
     let read =
-        |params| request.read_rows(params, CatalogRead { view, call: NodeDump, schema, render: &render }).boxed();
+        |params| request.read_rows(params, CatalogRead { view, call: call.clone(), schema, render: &render }).boxed();
     or_stale(request, read).await
 }
 

@@ -43,7 +43,8 @@ pub(crate) async fn checks(request: ApiRequest) -> Result<Response, ErrorRespons
 pub(crate) async fn state(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let params = request.discovery_params()?;
     let name = request.require_tail("check state")?;
-    let call = ChecksInState { state: CheckStatus::parse_any_case(&name), node_meta: request.node_meta() };
+    let state = CheckStatus::parse_any_case(&name);
+    let call = ChecksInState { state, node_meta: request.node_meta(), filter: request.filter_hint() };
     if call.state.is_some() || name == "any" {
         return checks_of(&request, call, params).await;
     }

@@ -12,7 +12,7 @@ use agent_backend::calls::catalog::{CatalogNode, ListNodes, ListServices, Matchi
 use agent_backend::calls::health::ConnectHealth;
 use agent_cache::{Cached, Encoded};
 use agent_filter::{NODE, SERVICE, SERVICE_NODE};
-use agent_store::query as stored;
+use agent_store::query::{self as stored, Joined};
 use axum::response::Response;
 use futures_util::FutureExt;
 use shared_api::catalog::{Node, NodeService, NodeServices, ServiceNode};
@@ -47,9 +47,9 @@ pub(super) async fn nodes(request: ApiRequest) -> Result<Response, ErrorResponse
     let params = request.discovery_params()?;
     let render = |mut nodes: Vec<Arc<stored::Node>>, renderer: &RowRenderer| {
         renderer.sort(&mut nodes, |node| &node.fields.name);
-        renderer.rows(nodes.iter().map(|node| Node::from(&**node)))
+        renderer.rows(&nodes, |node| Node::from(&**node))
     };
-    let call = ListNodes { node_meta: request.node_meta() };
+    let call = ListNodes { node_meta: request.node_meta(), filter: request.filter_hint() };
     request.read_rows(params, CatalogRead { view: "nodes", call, schema: Some(&NODE), render: &render }).await
 }
 
@@ -99,7 +99,8 @@ fn render_joined(
 ) -> Result<Encoded, Error> {
     renderer.sort(&mut instances, |(node, _)| &node.fields.name);
     let tagged = instances.iter().filter(|(_, service)| has_tags(tags, &service.fields.tags));
-    renderer.rows(tagged.map(|(node, service)| ServiceNode::join((&**node).into(), (&**service).into())))
+    let rows: Vec<_> = tagged.map(|(node, service)| Joined(node, service)).collect();
+    renderer.rows(&rows, |&Joined(node, service)| ServiceNode::join(node.into(), service.into()))
 }
 
 /// Reads the node that the path names.
@@ -128,7 +129,7 @@ fn services_of<'a>(
     found: &'a stored::NodeServices,
     renderer: &'a RowRenderer,
 ) -> impl Iterator<Item = NodeService> + 'a {
-    found.services.iter().map(|service| convert::service(service)).filter(|service| renderer.matches(service))
+    found.services.iter().filter(|service| renderer.matches(*service)).map(|service| convert::service(service))
 }
 
 pub(super) async fn node_services(request: ApiRequest) -> Result<Response, ErrorResponse> {

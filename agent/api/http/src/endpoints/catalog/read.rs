@@ -5,9 +5,9 @@
 
 use std::fmt::Write;
 
-use agent_backend::calls::Read;
 use agent_backend::calls::catalog::ServiceNodes;
 use agent_backend::calls::health::ServiceHealth;
+use agent_backend::calls::{FilterHint, Read};
 use agent_backend::views::VIEW_AGE_MAX;
 use agent_backend::{Call, Reuse};
 use agent_cache::{Answer, Cached, Encoded, Query, Renderings, Row, SharedRow, Viewed};
@@ -64,25 +64,28 @@ impl RowRenderer {
         self.filter.is_some()
     }
 
-    pub(super) fn matches<R: Serialize>(&self, row: &R) -> bool {
-        let Some(filter) = &self.filter else { return true };
-        serde_json::to_value(row).is_ok_and(|row| filter.matches(&row))
+    pub(super) fn matches(&self, row: &dyn agent_filter::Row) -> bool {
+        self.filter.as_ref().is_none_or(|filter| filter.matches(row))
     }
 
-    /// Encodes the rows that match the filter.
-    pub(super) fn rows<R: Serialize>(&self, rows: impl Iterator<Item = R>) -> Result<Encoded, Error> {
-        let rows: Vec<R> = rows.filter(|row| self.matches(row)).collect();
-        self.json(&rows)
+    /// Converts and encodes the rows that match the filter.
+    pub(super) fn rows<T: agent_filter::Row, R: Serialize>(
+        &self,
+        rows: &[T],
+        convert: fn(&T) -> R,
+    ) -> Result<Encoded, Error> {
+        self.json(&Vec::from_iter(rows.iter().filter(|row| self.matches(*row)).map(convert)))
     }
 
     /// Like [`Self::rows`], but copies the bytes of unchanged rows from the last response, and converts and encodes
     /// only the other rows.
-    pub(super) fn shared_rows<T: SharedRow, R: Serialize>(
+    pub(super) fn shared_rows<T: SharedRow + agent_filter::Row, R: Serialize>(
         &self,
-        rows: Vec<T>,
+        mut rows: Vec<T>,
         convert: fn(&T) -> R,
     ) -> Result<Encoded, Error> {
-        self.list(&self.last, rows, |row| self.rows(std::iter::once(convert(row))))
+        rows.retain(|row| self.matches(row));
+        self.list(&self.last, rows, |row| self.json(&[convert(row)][..]))
     }
 
     /// Renders an answer of the agent cache. Of a list, only the rows that `last` lacks are decoded.
@@ -256,6 +259,12 @@ impl ApiRequest {
             && params.consistency != ConsistencyMode::Consistent
             && self.params.non_empty("near").is_none()
             && !self.params.has("merge-central-config")
+    }
+
+    /// The expression of `?filter`, on a client. A server has all rows at hand, and shares them among all filters.
+    pub(super) fn filter_hint(&self) -> FilterHint {
+        let expression = self.params.get("filter").filter(|_| !self.backend.is_server());
+        FilterHint(expression.unwrap_or_default().to_owned())
     }
 
     /// The pairs of all `?node-meta=name:value`.

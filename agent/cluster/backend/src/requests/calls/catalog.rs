@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use agent_filter::{Filter, SERVICE_NODE};
+use agent_filter::{Filter, NODE, NODE_INFO, SERVICE_NODE};
 use agent_rpc::msgpack::StructWriter;
-use agent_store::query::{Node, NodeHealth, NodeMeta, NodeServices, Service};
+use agent_store::query::{Joined, Node, NodeHealth, NodeMeta, NodeServices, Service};
 use agent_store::{Store, Topic, fold_name};
 use serde::{Deserialize, Serialize};
 use shared_acl::{ReadFilter, Resource};
 use shared_api::catalog as api;
 
-use super::{AskConsul, Attempt, ConsulMethod, Read, retained};
+use super::{AskConsul, Attempt, ConsulMethod, FilterHint, Read, retained};
 use crate::requests::calls::translation;
 use crate::requests::consul::{ReplyError, Server, reply};
 use crate::requests::permission::{Permission, reads_instance, reads_node, reads_service};
@@ -22,12 +22,18 @@ use crate::requests::{Error, ReadOptions, Reply};
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct ListNodes {
     pub node_meta: NodeMeta,
+    #[serde(default, skip_serializing_if = "FilterHint::is_empty")]
+    pub filter: FilterHint,
 }
 
 impl Read for ListNodes {
     type Reply = Vec<Arc<Node>>;
     const METHOD: &'static str = "Catalog.ListNodes";
     const IS_SCAN: bool = true;
+
+    fn weight(&self, store: &Store) -> usize {
+        store.weight_on_nodes(&Topic::Nodes, &self.node_meta)
+    }
 
     fn translate(reply: &mut Self::Reply) {
         reply.iter_mut().for_each(translation::node);
@@ -42,11 +48,12 @@ impl Read for ListNodes {
     }
 
     fn run(&self, store: &Store) -> Self::Reply {
-        store.nodes(&self.node_meta)
+        self.filter.apply(store.nodes(&self.node_meta), &NODE, |filter, node| filter.matches(node))
     }
 
     fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
-        Ok(retained(self.run(store), |node| reads_node(token, &node.fields.name)))
+        let readable = retained(store.nodes(&self.node_meta), |node| reads_node(token, &node.fields.name));
+        Ok(self.filter.apply(readable, &NODE, |filter, node| filter.matches(node)))
     }
 }
 
@@ -71,6 +78,10 @@ impl Read for ListServices {
     type Reply = BTreeMap<String, Vec<String>>;
     const METHOD: &'static str = "Catalog.ListServices";
     const IS_SCAN: bool = true;
+
+    fn weight(&self, store: &Store) -> usize {
+        store.weight_on_nodes(&Topic::Services, &self.node_meta)
+    }
 
     fn permission(&self) -> Permission<'_> {
         Permission::Rows(&[Resource::Service])
@@ -113,18 +124,11 @@ pub struct MatchingServices {
 }
 
 impl MatchingServices {
-    fn names(&self, nodes: &[NodeHealth]) -> BTreeMap<String, Vec<String>> {
+    fn names<'a>(&self, instances: impl Iterator<Item = Joined<'a>>) -> BTreeMap<String, Vec<String>> {
         let mut names: BTreeMap<String, Vec<String>> = BTreeMap::new();
         let Ok(filter) = Filter::compile(&self.filter, &SERVICE_NODE) else { return names };
-        let has_meta =
-            |of: &&NodeHealth| self.node_meta.iter().all(|(key, value)| of.node.fields.meta.get(key) == Some(value));
-        for (node, service) in
-            nodes.iter().filter(has_meta).flat_map(|of| of.services.iter().map(move |it| (&of.node, it)))
-        {
-            if filter.matches(&serde_json::json!(api::ServiceNode::join((&**node).into(), (&**service).into()))) {
-                let tags = names.entry(service.fields.name.clone()).or_default();
-                tags.extend(service.fields.tags.iter().cloned());
-            }
+        for Joined(_, service) in instances.filter(|instance| filter.matches(instance)) {
+            names.entry(service.fields.name.clone()).or_default().extend(service.fields.tags.iter().cloned());
         }
         for tags in names.values_mut() {
             tags.sort_unstable();
@@ -148,19 +152,25 @@ impl Read for MatchingServices {
     }
 
     fn run(&self, store: &Store) -> Self::Reply {
-        self.names(&store.node_dump())
+        self.names(store.instances(&self.node_meta))
     }
 
     /// The token must be able to read the nodes too, since the filter expression could reveal a node's data.
     fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
-        Ok(self.names(&NodeDump.filter(store, token)?))
+        let instances = store.instances(&self.node_meta);
+        Ok(self.names(instances.filter(|Joined(node, service)| reads_instance(token, node, service))))
     }
 }
 
 impl AskConsul for MatchingServices {
     /// Consul: servers before 1.14 ignore a filter in `Catalog.ListServices`.
     async fn ask_consul(&self, server: &Server<'_>, options: ReadOptions) -> Attempt<Self> {
-        Ok(server.read(&NodeDump, options).await?.map(|nodes| self.names(&nodes)))
+        let has_meta =
+            |of: &&NodeHealth| self.node_meta.iter().all(|(key, value)| of.node.fields.meta.get(key) == Some(value));
+        Ok(server.read(&NodeDump, options).await?.map(|nodes| {
+            let nodes = nodes.iter().filter(has_meta);
+            self.names(nodes.flat_map(|of| of.services.iter().map(|service| Joined(&of.node, service))))
+        }))
     }
 }
 
@@ -430,6 +440,46 @@ impl ConsulMethod for NodeDump {
             datacenter.clone_into(&mut info.node.datacenter);
             info.try_into()
         })
+    }
+}
+
+/// Like [`NodeDump`], for a caller that wants only some nodes. Servers of 0.7.0 refuse it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct MatchingNodes {
+    pub filter: FilterHint,
+}
+
+impl MatchingNodes {
+    fn matching(&self, nodes: Vec<NodeHealth>) -> Vec<NodeHealth> {
+        self.filter.apply(nodes, &NODE_INFO, |filter, node| filter.matches(node))
+    }
+}
+
+impl Read for MatchingNodes {
+    type Reply = Vec<NodeHealth>;
+    const METHOD: &'static str = "Quorate.MatchingNodes";
+    const IS_SCAN: bool = true;
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::CATALOG
+    }
+
+    fn topic(&self) -> Topic {
+        Topic::Catalog
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        self.matching(NodeDump.run(store))
+    }
+
+    fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
+        Ok(self.matching(NodeDump.filter(store, token)?))
+    }
+}
+
+impl AskConsul for MatchingNodes {
+    async fn ask_consul(&self, server: &Server<'_>, options: ReadOptions) -> Attempt<Self> {
+        server.read(&NodeDump, options).await
     }
 }
 

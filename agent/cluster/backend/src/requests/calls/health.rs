@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use agent_filter::CHECK;
 use agent_rpc::msgpack::StructWriter;
 use agent_store::command::CheckStatus;
 use agent_store::list::CheckAges;
-use agent_store::query::{Check, InstanceHealth, NodeMeta};
+use agent_store::query::{ChangedChecks, Check, InstanceHealth, NodeMeta};
 use agent_store::{Store, Topic, fold_name};
 use serde::{Deserialize, Serialize};
 use shared_acl::ReadFilter;
@@ -14,7 +15,7 @@ use shared_api::health::{HealthCheck, ServiceEntry};
 use shared_api::prepared_query::ServiceQuery;
 
 use super::catalog::{service_arguments, with_node_meta, with_nodes};
-use super::{AskConsul, Attempt, ConsulMethod, Read, retained};
+use super::{AskConsul, Attempt, ConsulMethod, FilterHint, Read, retained};
 use crate::requests::calls::translation;
 use crate::requests::consul::{ReplyError, Server, reply, unsupported};
 use crate::requests::permission::{Permission, reads_instance, reads_node, reads_service};
@@ -125,12 +126,24 @@ pub struct ChecksInState {
     /// The status of the listed checks. None: any.
     pub state: Option<CheckStatus>,
     pub node_meta: NodeMeta,
+    #[serde(default, skip_serializing_if = "FilterHint::is_empty")]
+    pub filter: FilterHint,
+}
+
+impl ChecksInState {
+    fn matching(&self, checks: Vec<Arc<Check>>) -> Vec<Arc<Check>> {
+        self.filter.apply(checks, &CHECK, |filter, check| filter.matches(check))
+    }
 }
 
 impl Read for ChecksInState {
     type Reply = Vec<Arc<Check>>;
     const METHOD: &'static str = "Health.ChecksInState";
     const IS_SCAN: bool = true;
+
+    fn weight(&self, store: &Store) -> usize {
+        store.weight_on_nodes(&Topic::Checks(self.state), &self.node_meta)
+    }
 
     fn permission(&self) -> Permission<'_> {
         Permission::CATALOG
@@ -141,11 +154,11 @@ impl Read for ChecksInState {
     }
 
     fn run(&self, store: &Store) -> Self::Reply {
-        store.checks_in_state(self.state, &self.node_meta)
+        self.matching(store.checks_in_state(self.state, &self.node_meta))
     }
 
     fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
-        Ok(readable_checks(self.run(store), token))
+        Ok(self.matching(readable_checks(store.checks_in_state(self.state, &self.node_meta), token)))
     }
 }
 
@@ -156,6 +169,42 @@ impl ConsulMethod for ChecksInState {
 
     fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
         decode_checks(body)
+    }
+}
+
+/// Reads the checks of the nodes on which one has changed since an index of [`ChecksInState`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ListChangedChecks {
+    pub after: u64,
+}
+
+impl Read for ListChangedChecks {
+    type Reply = ChangedChecks;
+    const METHOD: &'static str = "Quorate.ChangedChecks";
+    const IS_SCAN: bool = true;
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::CATALOG
+    }
+
+    fn topic(&self) -> Topic {
+        Topic::Checks(None)
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        store.changed_checks(self.after)
+    }
+
+    fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
+        let ChangedChecks { nodes, checks } = self.run(store);
+        let nodes = nodes.map(|nodes| retained(nodes, |node| reads_node(token, node)));
+        Ok(ChangedChecks { nodes, checks: readable_checks(checks, token) })
+    }
+}
+
+impl AskConsul for ListChangedChecks {
+    async fn ask_consul(&self, _: &Server<'_>, _: ReadOptions) -> Attempt<Self> {
+        Err(AttemptError::Permanent(unsupported("the changes of checks")))
     }
 }
 

@@ -117,13 +117,11 @@ impl Read for KvKeys {
     }
 
     fn run(&self, store: &Store) -> Self::Reply {
-        store.kv_keys(&self.prefix, &self.separator, |_| true)
+        store.kv_keys(&self.prefix, &self.separator)
     }
 
-    /// Removes the keys that the token may not read before it cuts them at the separator, so that no folder reveals a
-    /// hidden key.
     fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
-        Ok(store.kv_keys(&self.prefix, &self.separator, |key| reads_key(token, key)))
+        Ok(store.readable_kv_keys(&self.prefix, &self.separator, token))
     }
 }
 

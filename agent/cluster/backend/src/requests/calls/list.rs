@@ -1,21 +1,19 @@
-//! A page of a list, for the web UI. The store counts and orders the rows of a page. So for a token that may read only
-//! some rows, and for the answers of HashiCorp's servers, a temporary store with just those rows is built first.
+//! A page of a list, for the web UI. The store counts and orders the rows of a page. So for the answers of HashiCorp's
+//! servers, a temporary store with just those rows is built first.
 
 use std::sync::Arc;
 
-use agent_store::command::{Command, Deregistration, KvCommand, SessionCommand};
 use agent_store::list::{ListOf, ListPage, ListQuery};
 use agent_store::query::{KvEntry, NodeHealth, Session};
 use agent_store::{PieceWriter, Store, Topic, fold_name};
 use shared_acl::{ReadFilter, Resource};
-use shared_time::WallTime;
 
 use super::catalog::{NodeDump, NodeInfo};
 use super::kv::KvList;
 use super::session::SessionList;
 use super::{AskConsul, Attempt, Read};
 use crate::requests::consul::{ReplyError, Server};
-use crate::requests::permission::{Permission, reads_node, reads_service, reads_session};
+use crate::requests::permission::Permission;
 use crate::requests::{Error, ReadOptions};
 
 impl Read for ListQuery {
@@ -42,19 +40,15 @@ impl Read for ListQuery {
     }
 
     fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
-        let mut list = self.clone();
-        // The asking agent has added these members from gossip, so the token must filter them too.
-        if let ListOf::Nodes { members, .. } = &mut list.of {
-            members.retain(|member| reads_node(token, &member.name));
-        }
-        Ok(visible_state(store, &list.of, token).list(&list))
+        Ok(store.readable_list(self, token))
     }
 
     /// Estimates the work for a token with limited permissions, since filtering visits more rows than the list has.
     fn weight(&self, store: &Store) -> usize {
         match &self.of {
             ListOf::Keys { prefix } => store.weight_of_prefix(prefix),
-            ListOf::Sessions | ListOf::Locks => store.weight_of_prefix("") + store.weight_of_topic(&Topic::Sessions),
+            ListOf::Sessions | ListOf::Locks => store.weight_of_topic(&Topic::Sessions),
+            ListOf::Node { .. } => 0,
             _ => store.weight_of_topic(&Topic::Catalog),
         }
     }
@@ -123,67 +117,20 @@ impl Sources {
     }
 }
 
-/// Returns a copy of the state without those rows of the list `of` that the token may not read.
-fn visible_state(store: &Store, of: &ListOf, token: &ReadFilter<'_>) -> Store {
-    let mut visible = store.clone();
-    let mut remove = |command| {
-        visible.apply(0, WallTime::from_micros(0), command);
-    };
-    let delete = |entry: &KvEntry| Command::Kv(KvCommand::Delete { key: entry.key.clone() });
-    match of {
-        ListOf::Keys { prefix } => {
-            for entry in store.kv_entries(prefix).iter().filter(|entry| !token.lists(Resource::Key, &entry.key)) {
-                remove(delete(entry));
-            }
-        }
-        ListOf::Sessions | ListOf::Locks => {
-            for session in store.sessions().iter().filter(|session| !reads_session(token, &session.fields.node)) {
-                remove(Command::Session(SessionCommand::Destroy { id: session.fields.id }));
-            }
-            let locked = store.kv_entries("").into_iter().filter(|entry| entry.session.is_some());
-            locked.filter(|entry| !token.lists(Resource::Key, &entry.key)).for_each(|entry| remove(delete(&entry)));
-        }
-        ListOf::Services | ListOf::Instances { .. } | ListOf::Nodes { .. } | ListOf::Node { .. } | ListOf::Problems => {
-            for found in store.node_dump() {
-                let node = &found.node.fields.name;
-                if !reads_node(token, node) {
-                    remove(Command::Deregister(Deregistration::Node { node: node.clone() }));
-                    continue;
-                }
-                for service in found.services.iter().filter(|service| !reads_service(token, &service.fields.name)) {
-                    let node = node.clone();
-                    let service_id = service.fields.id.clone();
-                    remove(Command::Deregister(Deregistration::Service { node, service_id }));
-                }
-            }
-            visible.copy_registrations(store);
-        }
-    }
-    visible
-}
-
 #[cfg(test)]
 mod tests {
-    use agent_store::command::{NodeFields, Registration, ServiceFields};
-    use shared_acl::{Authorizer, DefaultPolicy, Rules};
+    use agent_store::command::NodeFields;
+    use agent_store::query::Node;
     use shared_api::registration::{AGENT_METADATA, UNREGISTERED_META};
 
     use super::*;
 
     #[test]
-    fn a_client_stays_registered_in_the_states_that_lists_are_made_of() {
+    fn a_client_stays_registered_in_the_state_that_lists_are_made_of() {
         let meta = |name: &str| [(name.to_owned(), String::new())].into();
-        let node = NodeFields { name: "n".to_owned(), meta: meta(AGENT_METADATA), ..NodeFields::default() };
-        let service = Some(ServiceFields { id: "db".to_owned(), name: "db".to_owned(), ..ServiceFields::default() });
-        let mut whole = Store::default();
-        whole.apply(5, WallTime::from_micros(0), Registration { node, service, ..Registration::default() }.into());
-        let token =
-            Authorizer::new([&Rules::parse(r#"node "n" { policy = "read" }"#).expect("rules")], DefaultPolicy::Deny);
-        let visible = visible_state(&whole, &ListOf::Node { node: "n".to_owned() }, &ReadFilter::new(&token));
+        let fields = NodeFields { name: "n".to_owned(), meta: meta(AGENT_METADATA), ..NodeFields::default() };
         let mut answered = PieceWriter::default();
-        answered.node(&visible.node_health("n").expect("visible").node);
-        for state in [visible, Store::of(answered).expect("a state")] {
-            assert_eq!(state.nodes(&meta(UNREGISTERED_META)), []);
-        }
+        answered.node(&Node { fields, ..Node::default() });
+        assert_eq!(Store::of(answered).expect("a state").nodes(&meta(UNREGISTERED_META)), []);
     }
 }

@@ -12,6 +12,7 @@ pub mod acl;
 pub mod ca;
 pub mod catalog;
 pub mod coordinate;
+mod filter_hint;
 pub mod health;
 pub mod kv;
 pub(crate) mod kv_history;
@@ -37,6 +38,7 @@ use shared_acl::ReadFilter;
 use shared_api::prepared_query::ServiceQuery;
 use shared_time::WallTime;
 
+pub use self::filter_hint::FilterHint;
 use crate::requests::calls::health::HealthQuery;
 use crate::requests::consul::{ReplyError, Server, or_absent};
 use crate::requests::permission::{Extent, Permission};

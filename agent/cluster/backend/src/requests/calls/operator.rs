@@ -66,7 +66,6 @@ pub struct Usage;
 impl Read for Usage {
     type Reply = ServiceUsage;
     const METHOD: &'static str = "Operator.Usage";
-    const IS_SCAN: bool = true;
 
     fn permission(&self) -> Permission<'_> {
         Permission::Operator

@@ -9,7 +9,7 @@ mod process;
 mod services;
 
 use std::collections::BTreeMap;
-use std::fmt::Write;
+use std::fmt::{Display, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -192,52 +192,74 @@ fn go_time(at: WallTime) -> String {
 
 /// Encodes metrics in the text format of Prometheus. Samples become summaries.
 fn prometheus(snapshot: &Snapshot) -> String {
-    let mut text = String::with_capacity(4096);
-    let mut last = String::new();
-    let mut head = |text: &mut String, name: &str, kind: &str| {
-        if last != name {
-            let _ = write!(text, "# HELP {name} {name}\n# TYPE {name} {kind}\n");
-            name.clone_into(&mut last);
-        }
-    };
+    let mut out = PrometheusText::default();
     for (series, value) in &snapshot.gauges {
-        let name = sanitize_name(&series.name);
-        head(&mut text, &name, "gauge");
-        let _ = writeln!(text, "{name}{} {value}", label_set(&series.labels));
+        out.begin(series, "gauge");
+        out.line(series, "", None, value);
     }
     for (series, summary) in &snapshot.counters {
-        let name = sanitize_name(&series.name);
-        head(&mut text, &name, "counter");
-        let _ = writeln!(text, "{name}{} {}", label_set(&series.labels), summary.total_sum);
+        out.begin(series, "counter");
+        out.line(series, "", None, &summary.total_sum);
     }
     for (series, summary) in &snapshot.samples {
-        let name = sanitize_name(&series.name);
-        head(&mut text, &name, "summary");
+        out.begin(series, "summary");
         for (at, quantile) in QUANTILES.into_iter().enumerate() {
-            let mut labels = series.labels.clone();
-            labels.insert("quantile".to_owned(), quantile.to_string());
-            let value = summary.quantiles.map_or(f64::NAN, |quantiles| quantiles[at]);
-            let _ = writeln!(text, "{name}{} {value}", label_set(&labels));
+            out.line(series, "", Some(quantile), &summary.quantiles.map_or(f64::NAN, |quantiles| quantiles[at]));
         }
-        let labels = label_set(&series.labels);
-        let _ = writeln!(text, "{name}_sum{labels} {}", summary.total_sum);
-        let _ = writeln!(text, "{name}_count{labels} {}", summary.total_count);
+        out.line(series, "_sum", None, &summary.total_sum);
+        out.line(series, "_count", None, &summary.total_count);
     }
-    text
+    out.text
+}
+
+#[derive(Default)]
+struct PrometheusText<'a> {
+    text: String,
+    /// The name of the series that is being written, as it is recorded and as Prometheus gets it.
+    recorded_name: &'a str,
+    name: String,
+}
+
+impl<'a> PrometheusText<'a> {
+    /// Writes the head of a metric before its first series.
+    fn begin(&mut self, series: &'a Series, kind: &str) {
+        if self.recorded_name == series.name {
+            return;
+        }
+        self.recorded_name = &series.name;
+        let name: String = sanitized(&series.name).collect();
+        if name != self.name {
+            let _ = write!(self.text, "# HELP {name} {name}\n# TYPE {name} {kind}\n");
+            self.name = name;
+        }
+    }
+
+    fn line(&mut self, series: &Series, suffix: &str, quantile: Option<f64>, value: &dyn Display) {
+        let text = &mut self.text;
+        text.extend([&*self.name, suffix]);
+        let quantile = quantile.map(|quantile| quantile.to_string());
+        let labels = series.labels.iter().map(|(name, value)| (name.as_str(), value));
+        let mut separator = '{';
+        for (name, value) in labels.chain(quantile.iter().map(|quantile| ("quantile", quantile))) {
+            text.push(std::mem::replace(&mut separator, ','));
+            text.extend(sanitized(name));
+            text.push_str("=\"");
+            for character in value.chars() {
+                match character {
+                    '\\' | '"' => text.extend(['\\', character]),
+                    '\n' => text.push_str("\\n"),
+                    _ => text.push(character),
+                }
+            }
+            text.push('"');
+        }
+        let _ = writeln!(text, "{} {value}", if separator == ',' { "}" } else { "" });
+    }
 }
 
 /// Replaces characters that are invalid in Prometheus names.
-fn sanitize_name(name: &str) -> String {
-    name.chars().map(|c| if c.is_ascii_alphanumeric() || c == ':' { c } else { '_' }).collect()
-}
-
-fn label_set(labels: &BTreeMap<String, String>) -> String {
-    if labels.is_empty() {
-        return String::new();
-    }
-    let escape = |value: &str| value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
-    let pairs: Vec<_> = labels.iter().map(|(k, v)| format!("{}=\"{}\"", sanitize_name(k), escape(v))).collect();
-    format!("{{{}}}", pairs.join(","))
+fn sanitized(name: &str) -> impl Iterator<Item = char> {
+    name.chars().map(|c| if c.is_ascii_alphanumeric() || c == ':' { c } else { '_' })
 }
 
 #[cfg(test)]
