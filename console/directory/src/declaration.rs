@@ -155,9 +155,11 @@ impl Declaration {
     }
 
     fn of_directory(root: &Path, manifest: &Manifest, selection: Scope) -> Result<Self, Error> {
+        // Without a selection every folder is read, so that a file outside of the claim is found.
+        let prefixes = selection.folders.clone();
         let scope = selection.within(&manifest.claim);
         manifest.claim.require(&scope)?;
-        Self::of_tree(root, &Tree::read(root, &scope.kinds, &manifest.long_names)?, manifest, scope)
+        Self::of_tree(root, &Tree::read(root, &scope.kinds, &prefixes, &manifest.long_names)?, manifest, scope)
     }
 
     fn of_tree(root: &Path, tree: &Tree, manifest: &Manifest, scope: Scope) -> Result<Self, Error> {

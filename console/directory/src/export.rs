@@ -72,7 +72,7 @@ impl Destination {
         let scope = scope.within(&manifest.claim);
         let claim = &manifest.claim;
         claim.require_room_for(&scope)?;
-        let tree = Tree::read(root, &claim.union(&scope).kinds, &manifest.long_names)?;
+        let tree = Tree::read(root, &claim.union(&scope).kinds, &[], &manifest.long_names)?;
         for logical in tree.files.keys() {
             let is_of_claimed_kind = claim.kinds.iter().any(|kind| logical.starts_with(folder_name(*kind)));
             let refusal = match layout::owner(logical) {

@@ -238,6 +238,19 @@ fn mistakes_are_refused_with_place_and_cause() {
     }
 }
 
+#[cfg(unix)]
+#[test]
+fn a_selected_folder_is_read_without_the_others() {
+    let root = tempfile::tempdir().unwrap();
+    export(root.path(), &cluster(), everything()).unwrap();
+    std::os::unix::fs::symlink("x", root.path().join("keys/other/link")).unwrap();
+    let declaration = Declaration::read(root.path(), folder("app"), None).unwrap();
+    assert_eq!(Vec::from_iter(declaration.objects.keys().map(|name| &*name.text)), ["app/db_password", "app/url"]);
+    for selection in [folder("other"), folder("/"), Scope::default()] {
+        assert!(Declaration::read(root.path(), selection, None).is_err());
+    }
+}
+
 #[test]
 fn only_a_prune_deletes_and_only_within_the_claim() {
     let root = shared_files::temporary_directory("export-").unwrap();

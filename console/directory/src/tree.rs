@@ -26,6 +26,8 @@ pub(crate) struct Tree {
     root: PathBuf,
     /// The root is itself a folder of keys, and its names have no escapes.
     pub(crate) is_plain: bool,
+    /// The prefixes of the keys that are read. Empty for all.
+    prefixes: Vec<String>,
     pub(crate) files: Files,
     /// The path below the root of each file, by its logical path.
     paths: BTreeMap<String, String>,
@@ -46,10 +48,16 @@ pub(crate) struct Update {
 }
 
 impl Tree {
-    /// Reads the folders of these kinds. Git keeps no empty folder, so one that is missing is empty.
-    pub(crate) fn read(root: &Path, kinds: &BTreeSet<Kind>, long_names: &BTreeSet<String>) -> Result<Self, Error> {
+    /// Reads the folders of these kinds. Git keeps no empty folder, so one that is missing is empty. Unless `prefixes`
+    /// is empty, folders of keys that have none of them are skipped.
+    pub(crate) fn read(
+        root: &Path,
+        kinds: &BTreeSet<Kind>,
+        prefixes: &[String],
+        long_names: &BTreeSet<String>,
+    ) -> Result<Self, Error> {
         let folders = kinds.iter().map(|kind| folder_name(*kind).to_owned()).collect();
-        Self { root: root.to_owned(), ..Self::default() }.walk(folders, long_names)
+        Self { root: root.to_owned(), prefixes: prefixes.to_vec(), ..Self::default() }.walk(folders, long_names)
     }
 
     /// Reads a tree of keys that has no manifest.
@@ -65,7 +73,9 @@ impl Tree {
         while let Some(relative) = pending.pop() {
             let path = root.join(&relative);
             if fs::symlink_metadata(&path).is_ok_and(|it| it.is_dir()) {
-                pending.extend(self.list(relative).at(&path)?);
+                if !self.skips(&relative) {
+                    pending.extend(self.list(relative).at(&path)?);
+                }
             } else if let Some(bytes) = read_plain(&path).at(&path)? {
                 size += bytes.len();
                 if size >> 20 >= TREE_MIB_MAX {
@@ -80,6 +90,13 @@ impl Tree {
             }
         }
         Ok(self)
+    }
+
+    fn skips(&self, folder: &str) -> bool {
+        let logical = self.decode(&format!("{folder}/")).unwrap_or_default();
+        let Some((kind, keys)) = logical.split_once('/') else { return false };
+        let overlaps = |prefix: &String| prefix.starts_with(keys) || keys.starts_with(prefix);
+        kind == folder_name(Kind::Key) && !self.prefixes.is_empty() && !self.prefixes.iter().any(overlaps)
     }
 
     /// The path on disk of a file that was read.

@@ -148,3 +148,32 @@ fn check_policies_are_read_from_the_nodes_own_agent() {
         assert_eq!(client.wait_for("the check policies", policies).await, expected);
     });
 }
+
+#[test]
+fn checks_are_followed_by_node_and_read_whole_once_the_servers_refuse_that() {
+    simulate!();
+    Executor::new().expect("a runtime").block_on(async {
+        let fake = FakeAgent::new(|request| match request.path() {
+            "/v1/agent/events" => Reply::OpenStream(STREAM.to_owned()),
+            "/v1/changes/health" => json("{}"),
+            "/v1/changes/checks-by-node" if request.target.contains("index=5&") => {
+                json_at("x-consul-index: 6\r\n", r#"{"Nodes":["n2"],"Checks":[{"Node":"n2"}]}"#)
+            }
+            "/v1/changes/checks-by-node" if request.target.contains("index=") => status(409, "an earlier version"),
+            "/v1/changes/checks-by-node" => json(r#"{"Nodes":null,"Checks":[{"Node":"n1"}]}"#),
+            "/v1/health/state/any" if request.target.contains("index=") => Reply::Silence,
+            "/v1/health/state/any" => json(r#"[{"Node":"n3"}]"#),
+            _ => status(404, ""),
+        });
+        let mut client = TestClient::new(&[&fake.address]);
+        let checks = |msg: &Msg| match msg {
+            Msg::Polled { polled: Polled::CheckRows(rows), .. } => Some(format!("all: {}", rows[0].node)),
+            Msg::Polled { polled: Polled::ChecksOfNodes { nodes, .. }, .. } => Some(format!("of {}", nodes[0])),
+            Msg::PollFailed { source: Source::Checks, .. } => Some("a failure".to_owned()),
+            _ => None,
+        };
+        for expected in ["all: n1", "of n2", "all: n3"] {
+            assert_eq!(client.wait_for("checks", checks).await, expected);
+        }
+    });
+}

@@ -40,14 +40,23 @@ pub(crate) struct BlockingQuery {
     timer: PollTimer,
     watch: Watch,
     refresh: Receiver<u64>,
-    is_offered: bool,
+    pub(crate) is_offered: bool,
     /// Whether the last request has succeeded.
     pub(crate) is_answered: bool,
     /// The shortest pause between a response and the next request.
     pause_min: Duration,
     pause_max: Duration,
-    /// Whether status 404 means that the data do not exist, instead of that the agent lacks the endpoint.
-    has_missing: bool,
+    refusal: Refusal,
+}
+
+/// The meaning of a response with a status of 4xx.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Refusal {
+    Error,
+    /// Status 404 means that the data do not exist, instead of that the agent lacks the endpoint.
+    Missing,
+    /// The caller has another endpoint for the data, so the refusal is not reported.
+    Fallback,
 }
 
 impl BlockingQuery {
@@ -61,7 +70,7 @@ impl BlockingQuery {
             is_answered: false,
             pause_min: Duration::ZERO,
             pause_max: PAUSE_MAX,
-            has_missing: false,
+            refusal: Refusal::Error,
         }
     }
 
@@ -77,9 +86,14 @@ impl BlockingQuery {
         Self { watch: Watch::new(SHORT_WAIT), ..self }
     }
 
+    /// A query that the agent may refuse. `is_offered` is then false.
+    pub(crate) fn with_fallback(self) -> Self {
+        Self { refusal: Refusal::Fallback, ..self }
+    }
+
     /// A query of a path that names one object, such as a key. Status 404 is reported as empty data.
     pub(crate) fn of_optional(session: &AgentSession, source: Source) -> Self {
-        Self { has_missing: true, ..Self::new(session, source) }
+        Self { refusal: Refusal::Missing, ..Self::new(session, source) }
     }
 
     /// A query of all keys with their values. It pauses longer, because any write of a key makes the agent send them
@@ -122,7 +136,7 @@ impl BlockingQuery {
             }
             self.is_answered = false;
             let outcome = tokio::select! {
-                outcome = send(session, &mut self.watch, request, self.has_missing, decode) => outcome,
+                outcome = send(session, &mut self.watch, request, self.refusal, decode) => outcome,
                 () = sleep_or_refresh(Duration::MAX, &mut self.refresh) => {
                     self.watch.reset();
                     return Ok(());
@@ -137,6 +151,9 @@ impl BlockingQuery {
                 Err(error) => {
                     self.watch.reset();
                     self.is_offered = !matches!(error, RequestError::Endpoint(PollError::NotOffered));
+                    if !self.is_offered && self.refusal == Refusal::Fallback {
+                        return Ok(());
+                    }
                     Err(error)
                 }
             };
@@ -156,7 +173,7 @@ async fn send(
     session: &AgentSession,
     watch: &mut Watch,
     request: Request<'_>,
-    has_missing: bool,
+    refusal: Refusal,
     decode: Decoder<'_>,
 ) -> Result<Duration, RequestError> {
     let request = request.query(session.consistency(), "").within(watch.limit());
@@ -169,7 +186,8 @@ async fn send(
     let index = answer.index();
     let rows = match answer.status() {
         200..300 => decode(answer).await?,
-        404 if has_missing => decode(answer).await?,
+        404 if refusal == Refusal::Missing => decode(answer).await?,
+        400..429 | 501 if refusal == Refusal::Fallback => return Err(RequestError::Endpoint(PollError::NotOffered)),
         code => return Err(RequestError::Endpoint(poll_error(code))),
     };
     if watch.accept(index) {

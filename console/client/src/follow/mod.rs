@@ -5,6 +5,7 @@ pub(crate) mod agent_session;
 mod blocking_query;
 mod changes;
 pub(crate) mod check_policies;
+mod checks;
 pub(crate) mod compare;
 mod conditions;
 pub(crate) mod connector;

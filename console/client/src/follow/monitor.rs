@@ -39,6 +39,7 @@ const POLLED_PATHS: &[&str] = &[
     "/v1/catalog/services",
     "/v1/changes",
     "/v1/changes/checks",
+    "/v1/changes/checks-by-node",
     "/v1/changes/health",
     "/v1/coordinate/nodes",
     "/v1/health/state/any",

@@ -5,12 +5,11 @@
 //! (they show whether the agent is alive), and two shared by all other polls.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::time::Duration;
 
 use console_ui::messages::connection::{AgentKind, ConnectionError, RetryJoin};
-use console_ui::messages::polled::{CheckRow, Polled};
-use console_ui::messages::{CatalogPurpose, PollError, ServerKind, Source};
+use console_ui::messages::polled::Polled;
+use console_ui::messages::{PollError, ServerKind, Source};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, select_all};
 use serde::de::DeserializeOwned;
@@ -24,9 +23,8 @@ use tokio::sync::Notify;
 
 use super::agent_session::{AgentSession, Rows};
 use super::blocking_query::BlockingQuery;
-use super::health_changes::HealthCursor;
 use super::poll_timer::PollTimer;
-use super::{changes, key_values, metrics, monitor, resources, selection, services};
+use super::{changes, checks, key_values, metrics, monitor, resources, selection, services};
 use crate::base::agent_self::{parse_identity, parse_raft_stats};
 use crate::base::catalog_members;
 use crate::base::request_error::{RequestError, poll_error, unknown_token};
@@ -70,7 +68,7 @@ pub(crate) async fn follow(session: &AgentSession, first: FirstAnswers) -> Conne
 /// Polls the data that no event stream carries, on Quorate and HashiCorp agents alike.
 pub(crate) fn common(session: &AgentSession, kind: AgentKind) -> BoxFuture<'_, ConnectionError> {
     let polls = [
-        checks(session, kind).boxed(),
+        checks::follow(session, kind).boxed(),
         services::follow(session).boxed(),
         key_values::names(session).boxed(),
         key_values::value(session).boxed(),
@@ -386,49 +384,4 @@ pub(crate) async fn registrations(session: &AgentSession) -> ConnectionError {
         |_, nodes| Polled::Unregistered(nodes),
     )
     .await
-}
-
-/// Watches all health checks. Polled on both kinds of agent. A recorder does without the servers' changes of health,
-/// whose amount it cannot limit.
-async fn checks(session: &AgentSession, kind: AgentKind) -> ConnectionError {
-    let Err(reason) = follow_checks(session, kind).await;
-    reason
-}
-
-async fn follow_checks(session: &AgentSession, kind: AgentKind) -> Result<Infallible, ConnectionError> {
-    let is_recorded = session.catalog_wanted().await == CatalogPurpose::Recording;
-    let mut query = BlockingQuery::new(session, Source::Checks);
-    let mut changes = HealthCursor::default();
-    // The changes come first, so that the model knows whether they explain what is new in the first checks.
-    if !is_recorded {
-        changes.report(session).await?;
-    }
-    let mut is_first = true;
-    loop {
-        let request = session.get("/v1/health/state/any");
-        if is_recorded {
-            query.poll(session, request, Polled::Checks).await?;
-        } else {
-            query.poll::<Vec<CheckRow>>(session, request, Polled::check_rows).await?;
-        }
-        if !query.is_answered {
-            continue;
-        }
-        if is_first && kind == AgentKind::Quorate {
-            check_ages(session).await?;
-        }
-        if !is_recorded && (is_first || !changes.is_missing) {
-            changes.report(session).await?;
-        }
-        is_first = false;
-    }
-}
-
-/// Reads how long each check has had its status. A failure is ignored, because HashiCorp's servers do not report these
-/// ages. The screens then show lower bounds.
-async fn check_ages(session: &AgentSession) -> Result<(), ConnectionError> {
-    match session.fetch(session.get("/v1/changes/checks").query("stale", "")).await {
-        Ok(ages) => session.report_polled(Polled::CheckAges(ages)).await,
-        Err(_) => Ok(()),
-    }
 }

@@ -87,6 +87,8 @@ impl Observer {
         // One agent has the whole answer of these lists.
         let discover = if purpose == CatalogPurpose::Display { target.discover } else { Discover::Off };
         let target = Target { discover, ..target.clone() };
+        let shows_catalog = !matches!(kind.screen, Screen::Raft | Screen::Metrics);
+        let purpose = if shows_catalog { purpose } else { CatalogPurpose::None };
         let mut observer = Self::new(&target, kind.screen, purpose)?;
         headless::set_grouping(&mut observer.model, kind, group);
         headless::set_filter(&mut observer.model, kind, filter.clone());

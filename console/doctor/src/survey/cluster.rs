@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use console_client::base::json;
 use console_client::reach::datacenters;
+use console_platform::clock;
 use console_ui::messages::effect::Discover;
 use futures_util::future::join_all;
 use serde::Deserialize;
@@ -60,6 +61,7 @@ async fn mark_sessions(Contact { api, .. }: &Contact<'_>, catalog: &mut [Catalog
 }
 
 async fn read_records(here: &Contact<'_>, settings: &Settings, discover: Discover, survey: &mut Survey) {
+    let began = clock::now();
     let top;
     (survey.keyring, survey.tokens, survey.logins, survey.datacenters, survey.unmeasured, survey.recent, top, ()) = tokio::join!(
         keyring(here),
@@ -74,8 +76,10 @@ async fn read_records(here: &Contact<'_>, settings: &Settings, discover: Discove
     survey.locks = handovers::histories(survey.recent.iter().flat_map(|recent| &recent.changes)).into();
     let knows_writers = top.as_ref().is_some_and(|top| top.missing.is_empty());
     survey.top = top.unwrap_or_default();
+    let top = knows_writers.then_some(&survey.top);
+    let activity = census::Activity { top, recent: survey.recent.as_ref(), now: began };
     ((survey.census, survey.values), survey.bad_addresses) =
-        tokio::join!(census::take(here, knows_writers), addresses::find_bad(here));
+        tokio::join!(census::take(here, activity), addresses::find_bad(here));
     let nodes = census::catalog::shared(&here.api).await;
     survey.services = nodes.map(census::catalog::services);
     survey.nodes_by_id = nodes.map(census::catalog::nodes_by_id).unwrap_or_default();

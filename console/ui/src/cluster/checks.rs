@@ -159,7 +159,8 @@ impl Checks {
                 changed.push((row.clone(), old.status.clone()));
             }
         }
-        rows.sort_unstable_by(|a, b| a.sort_key().cmp(&b.sort_key()));
+        // After a difference most rows are in order, which the stable sort exploits.
+        rows.sort_by(|a, b| a.sort_key().cmp(&b.sort_key()));
         self.rows = Arc::new(rows);
         self.table.invalidate();
         self.known = true;

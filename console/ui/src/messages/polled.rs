@@ -50,8 +50,11 @@ pub enum Polled {
     /// [`Self::Checks`] reduced to the fields of the model
     #[serde(skip)]
     CheckRows(Vec<Arc<Check>>),
-    /// How a [`Self::CheckRows`] with `total` rows differs from the checks in the model. Only the history stores checks
-    /// in this form
+    /// `/v1/changes/checks-by-node`: all checks of the nodes on which one has changed
+    #[serde(skip)]
+    ChecksOfNodes { nodes: Vec<String>, rows: Vec<Arc<Check>> },
+    /// How a [`Self::CheckRows`] with `total` rows differs from the checks in the model. The history stores checks in
+    /// this form
     #[serde(skip)]
     CheckDiff { changed: Vec<Arc<Check>>, removed: Vec<CheckKey>, total: usize },
     /// `/v1/catalog/services`: tags by service name, from both kinds of agent

@@ -51,7 +51,7 @@ impl Source {
             Polled::WanMembers(_) => Self::WanMembers,
             Polled::Coordinates(_) => Self::Coordinates,
             Polled::Checks(_) | Polled::CheckRows(_) | Polled::CheckDiff { .. } => Self::Checks,
-            Polled::CheckChanges { .. } => Self::Checks,
+            Polled::CheckChanges { .. } | Polled::ChecksOfNodes { .. } => Self::Checks,
             Polled::Services(_) => Self::Services,
             Polled::Keys { .. } => Self::Keys,
             Polled::KeyValue { .. } => Self::KeyValue,

@@ -11,7 +11,7 @@ use crate::cluster::Cluster;
 use crate::cluster::instances::arrange;
 use crate::messages::check::{Check, CheckDefinition, CheckKey};
 use crate::messages::instance::Instance;
-use crate::messages::polled::{CheckAges, InstanceEntry};
+use crate::messages::polled::{CheckAges, InstanceEntry, Polled};
 
 pub(crate) fn services(cluster: &mut Cluster, mut services: BTreeMap<String, Vec<String>>) {
     // Sort the tags, which Consul returns in random order.
@@ -34,6 +34,17 @@ pub(crate) fn instances(cluster: &mut Cluster, service: &str, rows: Arc<Vec<Inst
 
 pub(crate) fn instance_rows(entries: Vec<InstanceEntry>) -> Arc<Vec<Instance>> {
     arrange(entries.into_iter().map(Instance::from).collect())
+}
+
+/// How the checks of these nodes differ from those in the model.
+pub(crate) fn check_diff(cluster: &Cluster, nodes: &[String], mut rows: Vec<Arc<Check>>) -> Polled {
+    let known = &cluster.checks;
+    let present: HashSet<_> = rows.iter().map(|row| (&row.node, &row.id)).collect();
+    let removed =
+        nodes.iter().flat_map(|node| known.on_node(node)).filter(|old| !present.contains(&(&old.node, &old.id)));
+    let removed = removed.map(|old| (old.node.clone(), old.id.clone())).collect();
+    rows.retain(|row| !known.find(&row.node, &row.id).is_some_and(|old| old.has_same_report(row)));
+    Polled::CheckDiff { changed: rows, removed, total: known.rows().len() }
 }
 
 pub(crate) fn apply_check_diff(cluster: &mut Cluster, at: WallTime, changed: Vec<Arc<Check>>, removed: &[CheckKey]) {

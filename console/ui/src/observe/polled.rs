@@ -51,6 +51,10 @@ pub(crate) fn polled(cluster: &mut Cluster, agent: AgentId, at: WallTime, polled
         Polled::WanMembers(members) => take_members(cluster, at, Pool::Wan, members),
         Polled::Coordinates(rows) => coordinates(cluster, &rows),
         Polled::Checks(checks) => return self::polled(cluster, agent, at, Polled::check_rows(checks)),
+        Polled::ChecksOfNodes { nodes, rows } => {
+            let diff = catalog::check_diff(cluster, &nodes, rows);
+            return self::polled(cluster, agent, at, diff);
+        }
         Polled::CheckRows(rows) => catalog::checks(cluster, at, rows),
         Polled::CheckDiff { changed, removed, .. } => catalog::apply_check_diff(cluster, at, changed, &removed),
         Polled::CheckChanges { changed, removed } => {

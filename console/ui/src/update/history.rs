@@ -90,6 +90,7 @@ fn reduce(model: &Model, msg: Msg) -> Msg {
     let Msg::Polled { agent, at, polled } = msg else { return msg };
     let polled = match polled {
         Polled::Checks(checks) => Polled::check_rows(checks),
+        Polled::ChecksOfNodes { nodes, rows } => catalog::check_diff(&model.cluster, &nodes, rows),
         Polled::Instances { service, entries } => {
             Polled::InstanceRows { service, rows: catalog::instance_rows(entries) }
         }

@@ -309,3 +309,23 @@ fn the_log_of_a_member_is_read_until_escape_returns() {
     assert_eq!(watched_log(&mut scenario), None);
     assert_eq!(scenario.model.selected_node(), Some(node));
 }
+
+#[test]
+fn the_checks_of_a_node_replace_only_its_own() {
+    let check = |(node, id, status)| fixture::check(node, id, "shop", status, "");
+    let mut scenario = fixture::three();
+    let before = [
+        ("srv-1", "up", "passing"),
+        ("srv-2", "up", "passing"),
+        ("srv-2", "gone", "passing"),
+        ("srv-3", "up", "passing"),
+    ];
+    scenario.polled(61_000, Polled::Checks(before.map(check).to_vec()));
+    let rows = [("srv-2", "up", "critical"), ("srv-2", "new", "passing")].map(|it| Arc::new(check(it).into())).to_vec();
+    receive(&mut scenario, 62_000, Polled::ChecksOfNodes { nodes: vec!["srv-2".into(), "srv-3".into()], rows });
+    let known = scenario.model.cluster.checks.rows().iter().map(|it| (&*it.node, &*it.id, &*it.status));
+    assert_eq!(
+        Vec::from_iter(known),
+        [("srv-2", "up", "critical"), ("srv-1", "up", "passing"), ("srv-2", "new", "passing")]
+    );
+}

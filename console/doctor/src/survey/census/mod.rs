@@ -1,5 +1,6 @@
-//! Counts each kind of record twice, a few seconds apart, and follows those that change.
+//! Counts each kind of record. Those that may be growing are counted again after a few seconds, and followed meanwhile.
 
+mod activity;
 pub(super) mod catalog;
 mod instance_churn;
 mod key_churn;
@@ -16,6 +17,7 @@ use shared_diagnosis::{Census, Record, ValueSize};
 use shared_i18n::t;
 use tokio::time::{Instant, sleep_until};
 
+pub(super) use self::activity::Activity;
 use self::tally::Tally;
 use super::AgentApi;
 use super::agent::Contact;
@@ -48,30 +50,29 @@ struct Row {
     node: String,
 }
 
-/// Counts the records, and samples the sizes of values. With `knows_writers`, the servers list their writers, so keys
-/// need not be followed.
-pub(super) async fn take(here: &Contact<'_>, knows_writers: bool) -> (Census, Vec<ValueSize>) {
+/// Counts the records, and samples the sizes of values. Keys are followed only if the servers do not list their
+/// writers.
+pub(super) async fn take(here: &Contact<'_>, activity: Activity<'_>) -> (Census, Vec<ValueSize>) {
     let api = &here.api;
     let lists = LISTS.iter().filter(|(_, _, permission)| here.may_have_acls() || *permission != "acl:read");
     let lists = lists.map(async |(record, path, permission)| {
         let read = async || list(api, *record, path, permission).await;
-        Some(with_growth(api, read().await?, REREAD_ROWS_MAX, read).await)
+        Some(with_growth(api, activity.may_grow(*record), read().await?, REREAD_ROWS_MAX, read).await)
     });
     let catalog = async {
         let nodes = catalog::shared(api).await?;
         let read = async || Some(catalog::tally(&catalog::read(api).await?));
-        Some(tokio::join!(
-            with_growth(api, catalog::tally(nodes), REREAD_ROWS_MAX, read),
-            instance_churn::follow(api, nodes)
-        ))
+        let tally = with_growth(api, activity.may_grow(Record::Node), catalog::tally(nodes), REREAD_ROWS_MAX, read);
+        let churn = async { if activity.may_churn() { instance_churn::follow(api, nodes).await } else { Vec::new() } };
+        Some(tokio::join!(tally, churn))
     };
     let mut sizes = Vec::new();
     let keys = async {
         let first = keys::list(api).await?;
         let read = async || Some(keys::tally(&keys::list(api).await?.names));
-        let churn = async { if knows_writers { Vec::new() } else { key_churn::follow(api, &first).await } };
+        let churn = async { if activity.top.is_some() { Vec::new() } else { key_churn::follow(api, &first).await } };
         let (tally, churn, measured) = tokio::join!(
-            with_growth(api, keys::tally(&first.names), REREAD_KEYS_MAX, read),
+            with_growth(api, activity.may_grow(Record::Key), keys::tally(&first.names), REREAD_KEYS_MAX, read),
             churn,
             keys::sizes(api, &first.names)
         );
@@ -105,10 +106,14 @@ fn churn_of(record: Record, subject: String, rate: Rate) -> Churn {
 /// Counts the records again after [`PAUSE`] and adds their growth, unless the list is long or the time is short.
 async fn with_growth(
     api: &AgentApi<'_>,
+    may_grow: bool,
     first: Tally,
     rows_max: usize,
     read: impl AsyncFn() -> Option<Tally>,
 ) -> Tally {
+    if !may_grow {
+        return first;
+    }
     let again = Instant::now() + PAUSE;
     if first.rows() > rows_max || again >= api.run.end {
         let fix = t!("compare the numbers of two runs");
