@@ -15,7 +15,7 @@ use super::blocking_query::BlockingQuery;
 use super::health_changes::HealthCursor;
 
 /// The shortest pause between two answers of changed checks, so that a screen is not redrawn for each of many changes.
-const CHANGES_PAUSE: Duration = Duration::from_millis(200);
+const CHANGES_PAUSE: Duration = Duration::from_millis(400);
 /// All checks are read again after this time. A secondary datacenter may not notice that the token's permissions have
 /// changed.
 const WHOLE_PERIOD: Duration = Duration::from_secs(60);

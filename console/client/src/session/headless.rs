@@ -87,8 +87,7 @@ impl Observer {
         // One agent has the whole answer of these lists.
         let discover = if purpose == CatalogPurpose::Display { target.discover } else { Discover::Off };
         let target = Target { discover, ..target.clone() };
-        let shows_catalog = !matches!(kind.screen, Screen::Raft | Screen::Metrics);
-        let purpose = if shows_catalog { purpose } else { CatalogPurpose::None };
+        let purpose = if kind.screen == Screen::Raft { CatalogPurpose::None } else { purpose };
         let mut observer = Self::new(&target, kind.screen, purpose)?;
         headless::set_grouping(&mut observer.model, kind, group);
         headless::set_filter(&mut observer.model, kind, filter.clone());

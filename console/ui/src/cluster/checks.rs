@@ -1,6 +1,6 @@
 //! Health checks of the datacenter, worst first, each with its recent history.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use shared_lists::health::{Health, is_maintenance, maintenance_id};
@@ -30,6 +30,16 @@ pub struct Checks {
     pub known: bool,
     pub gaps: ObservationGaps,
     pub table: TableState<CheckKey>,
+}
+
+/// The effect of [`Checks::update`].
+pub struct Update {
+    /// The checks whose status has changed, with the previous one.
+    pub changed: Vec<(Check, String)>,
+    /// The rows that were replaced or removed.
+    pub outdated: Vec<Arc<Check>>,
+    /// Whether any node or instance has another health than before.
+    pub has_health_changed: bool,
 }
 
 impl Checks {
@@ -127,11 +137,40 @@ impl Checks {
 
     /// Replaces all checks. Returns the changed ones with their previous status.
     pub fn replace(&mut self, mut rows: Vec<Arc<Check>>, at: WallTime) -> Vec<(Check, String)> {
+        let changed = self.inherit_histories(&mut rows, at);
+        self.set_rows(rows);
+        changed
+    }
+
+    /// Adds or replaces some checks, and removes others. Afterwards `rows` has the checks as they are stored.
+    pub fn update(&mut self, rows: &mut [Arc<Check>], removed: &[CheckKey], at: WallTime) -> Update {
+        let changed = self.inherit_histories(rows, at);
+        let keys = rows.iter().map(|row| (&row.node, &row.id)).chain(removed.iter().map(|(node, id)| (node, id)));
+        let positions: BTreeSet<usize> = keys.filter_map(|(node, id)| self.position(node, id)).collect();
+        let outdated = positions.iter().map(|at| Arc::clone(&self.rows[*at])).collect();
+        let kept: Vec<_> =
+            (self.rows.iter().enumerate()).filter(|(at, _)| !positions.contains(at)).map(|it| it.1).collect();
+        let mut rest = &kept[..];
+        let mut merged = Vec::with_capacity(kept.len() + rows.len());
+        for row in &*rows {
+            let (before, after) = rest.split_at(rest.partition_point(|old| old.sort_key() < row.sort_key()));
+            merged.extend(before.iter().copied().chain([row]).cloned());
+            rest = after;
+        }
+        merged.extend(rest.iter().copied().cloned());
+        let worst = Arc::clone(&self.worst);
+        self.set_rows(merged);
+        Update { changed, outdated, has_health_changed: worst != self.worst }
+    }
+
+    /// Gives new rows the history of the checks that they replace, and sorts them. Returns those whose status has
+    /// changed, with the previous one.
+    fn inherit_histories(&mut self, rows: &mut [Arc<Check>], at: WallTime) -> Vec<(Check, String)> {
         // The time of a change during a gap is unknown.
         let found_at = self.gaps.open_since().is_none().then_some(at);
         self.gaps.end(at);
         let mut changed = Vec::new();
-        for row in &mut rows {
+        for row in &mut *rows {
             let old = self.position(&row.node, &row.id).map(|at| &self.rows[at]);
             if let Some(same) = old.filter(|old| old.has_same_report(row)) {
                 *row = Arc::clone(same);
@@ -159,13 +198,15 @@ impl Checks {
                 changed.push((row.clone(), old.status.clone()));
             }
         }
-        // After a difference most rows are in order, which the stable sort exploits.
-        rows.sort_by(|a, b| a.sort_key().cmp(&b.sort_key()));
-        self.rows = Arc::new(rows);
+        rows.sort_unstable_by(|a, b| a.sort_key().cmp(&b.sort_key()));
+        changed
+    }
+
+    fn set_rows(&mut self, sorted: Vec<Arc<Check>>) {
+        self.rows = Arc::new(sorted);
         self.table.invalidate();
         self.known = true;
         self.find_worst();
-        changed
     }
 
     /// Adds a change that the servers report to the history of a check, unless a poll has found it already.

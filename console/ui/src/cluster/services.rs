@@ -1,7 +1,7 @@
 //! Services of the datacenter and the state of the service table. The checks are always current: they give the health,
 //! and the instances that have any. All instances are requested only while a screen needs them.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use shared_lists::health::{Health, HealthCounts};
@@ -59,7 +59,7 @@ impl Service {
 
     /// Returns whether an instance has lost its checks.
     fn set_checks(&mut self, mut checks: Vec<Arc<Check>>) -> bool {
-        checks.sort_by(|a, b| a.instance().cmp(&b.instance()));
+        checks.sort_by(|a, b| (a.instance(), a.health, &a.id).cmp(&(b.instance(), b.health, &b.id)));
         self.checks = checks.into();
         self.is_counted = false;
         self.listed().any(|it| it.has_checks() && !self.is_checked(it))
@@ -210,6 +210,25 @@ impl Services {
         self.are_checks_outdated = true;
         self.is_count_outdated = true;
         self.table.invalidate();
+    }
+
+    /// Exchanges some checks, so that only their services are counted again.
+    pub fn update_checks(&mut self, outdated: &[Arc<Check>], new: &[Arc<Check>]) {
+        self.is_count_outdated = true;
+        self.table.invalidate();
+        if self.are_checks_outdated {
+            return;
+        }
+        let gone: HashSet<_> = outdated.iter().map(|check| (&check.node, &check.id)).collect();
+        let mut by_service: BTreeMap<&str, Vec<Arc<Check>>> =
+            outdated.iter().map(|it| (&*it.service, Vec::new())).collect();
+        new.iter().for_each(|check| by_service.entry(&check.service).or_default().push(Arc::clone(check)));
+        for (name, mut checks) in by_service {
+            let Some(at) = self.position(name) else { continue };
+            let row = &mut self.rows[at];
+            checks.extend(row.checks.iter().filter(|check| !gone.contains(&(&check.node, &check.id))).cloned());
+            self.revision += u64::from(row.set_checks(checks));
+        }
     }
 
     /// Counts the instances by health, if instances or checks changed.

@@ -8,6 +8,7 @@ use shared_time::WallTime;
 
 use super::health_changes;
 use crate::cluster::Cluster;
+use crate::cluster::checks::Update;
 use crate::cluster::instances::arrange;
 use crate::messages::check::{Check, CheckDefinition, CheckKey};
 use crate::messages::instance::Instance;
@@ -47,27 +48,40 @@ pub(crate) fn check_diff(cluster: &Cluster, nodes: &[String], mut rows: Vec<Arc<
     Polled::CheckDiff { changed: rows, removed, total: known.rows().len() }
 }
 
-pub(crate) fn apply_check_diff(cluster: &mut Cluster, at: WallTime, changed: Vec<Arc<Check>>, removed: &[CheckKey]) {
-    let mut outdated: HashSet<_> = removed.iter().map(|(node, id)| (node, id)).collect();
-    outdated.extend(changed.iter().map(|check| (&check.node, &check.id)));
-    let kept = cluster.checks.rows().iter().filter(|old| !outdated.contains(&(&old.node, &old.id)));
-    let mut rows: Vec<_> = kept.cloned().collect();
-    rows.extend(changed);
-    checks(cluster, at, rows);
+pub(crate) fn apply_check_diff(cluster: &mut Cluster, at: WallTime, mut rows: Vec<Arc<Check>>, removed: &[CheckKey]) {
+    change_checks(cluster, at, |Cluster { checks, services, .. }| {
+        let was_known = checks.known;
+        let Update { changed, outdated, has_health_changed } = checks.update(&mut rows, removed, at);
+        // A check of a node counts for each service that has an instance there.
+        let has_node_check = rows.iter().chain(&outdated).any(|check| check.service.is_empty());
+        if !was_known || (has_node_check && has_health_changed) {
+            services.recount();
+        } else {
+            services.update_checks(&outdated, &rows);
+        }
+        changed
+    });
 }
 
 pub(crate) fn checks(cluster: &mut Cluster, at: WallTime, rows: Vec<Arc<Check>>) {
+    change_checks(cluster, at, |cluster| {
+        cluster.services.recount();
+        cluster.checks.replace(rows, at)
+    });
+}
+
+/// `change` returns the checks whose status has changed, with the previous one.
+fn change_checks(cluster: &mut Cluster, at: WallTime, change: impl FnOnce(&mut Cluster) -> Vec<(Check, String)>) {
     let drained = Arc::clone(&cluster.checks.maintenance);
     let are_listed = health_changes::are_listed(cluster);
     if are_listed {
         cluster.checks.gaps.cancel();
     }
     let gap_start = cluster.checks.gaps.open_since().filter(|_| cluster.checks.known);
-    let changed = cluster.checks.replace(rows, at);
+    let changed = change(cluster);
     if cluster.checks.maintenance != drained {
         cluster.members.table.invalidate();
     }
-    cluster.services.recount();
     // Sort the instances again, because they can be ordered by the time of their last change.
     cluster.instances.table.invalidate();
     if !are_listed {

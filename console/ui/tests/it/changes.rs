@@ -1,5 +1,6 @@
 //! The changes of the last hour, and the log of a node.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use console_fixture as fixture;
@@ -12,6 +13,8 @@ use console_ui::messages::user_command::UserCommand;
 use console_ui::messages::{Effect, KindId, Msg, Screen};
 use console_ui::panes::navigation;
 use console_ui::update::update;
+use rand::rngs::SmallRng;
+use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 use shared_api::changes::{Action, Change, Difference, HealthChange, HealthChanges, Kind, Object, RecentChanges};
 use shared_api::kv_history::Author;
@@ -328,4 +331,36 @@ fn the_checks_of_a_node_replace_only_its_own() {
         Vec::from_iter(known),
         [("srv-2", "up", "critical"), ("srv-1", "up", "passing"), ("srv-2", "new", "passing")]
     );
+}
+
+#[test]
+fn differences_leave_the_same_checks_and_counts_as_whole_lists() {
+    let mut rng = SmallRng::seed_from_u64(1);
+    let [mut by_lists, mut by_differences] = [(); 2].map(|()| {
+        let mut scenario = fixture::three();
+        scenario.polled(60_000, Polled::Services(["a", "b"].map(|name| (name.to_owned(), Vec::new())).into()));
+        scenario.polled(60_000, Polled::Checks(Vec::new()));
+        scenario
+    });
+    let mut all = BTreeMap::new();
+    for ms in 61_000..61_300 {
+        let node = format!("n{}", rng.random_range(0..3));
+        let mut own = Vec::new();
+        for (id, service) in [("disk", ""), ("a1", "a"), ("a2", "a"), ("b1", "b")] {
+            if let Some(status) = ["passing", "warning", "critical"].get(rng.random_range(0..4)) {
+                own.push(fixture::check(&node, id, service, status, ""));
+            }
+        }
+        let rows = own.iter().map(|check| Arc::new(check.clone().into())).collect();
+        all.insert(node.clone(), own);
+        by_lists.polled(ms, Polled::Checks(all.values().flatten().cloned().collect()));
+        by_differences.polled(ms, Polled::ChecksOfNodes { nodes: vec![node], rows });
+        let [expected, found] = [&mut by_lists, &mut by_differences].map(|scenario| {
+            let cluster = &mut scenario.model.cluster;
+            cluster.services.count_instances(&cluster.checks);
+            let counts = Vec::from_iter(cluster.services.rows().iter().map(|it| (it.counts, it.health)));
+            (cluster.checks.rows().to_vec(), counts)
+        });
+        assert_eq!(found, expected, "at {ms} ms");
+    }
 }
