@@ -40,6 +40,8 @@ pub(crate) async fn set(mut request: ApiRequest) -> Result<Response, ErrorRespon
     kept.map_err(|error| Error::Control(format!("failed to persist tokens to disk: {error}")))?;
     tracing::info!(target: "agent", token = request.tail, "Updated agent's ACL token");
     // Services and checks that the old token could not register may be registered now.
-    request.context.local.request_sync();
+    if matches!(kind, TokenKind::Agent | TokenKind::Default | TokenKind::ConfigFileServiceRegistration) {
+        request.context.local.request_sync();
+    }
     Ok(response::empty())
 }

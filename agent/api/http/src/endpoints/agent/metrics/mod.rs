@@ -26,6 +26,7 @@ use shared_time::WallTime;
 use tokio_util::sync::CancellationToken;
 
 pub use self::host::record_host_gauges;
+use self::services::ServiceGauges;
 use crate::endpoints::operator::top;
 use crate::handler::access::Needs;
 use crate::handler::context::Context;
@@ -62,19 +63,22 @@ pub fn metrics_text(context: &Context) -> BoxFuture<'_, String> {
 
 pub(crate) async fn metrics(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let is_prometheus = request.params.get("format") == Some("prometheus") || accepts_prometheus(&request.headers);
-    let mut callers_gauges = Vec::new();
-    if is_prometheus {
-        callers_gauges.extend(top::gauges(&request).await);
-        callers_gauges.extend(services::read_gauges(&request).await?);
+    if !is_prometheus {
+        return response::json(&request, &Report::of(&snapshot(&request.context, false, Vec::new()).await));
     }
-    let snapshot = snapshot(&request.context, is_prometheus, callers_gauges).await;
-    if is_prometheus {
-        let mut response = Response::new(prometheus(&snapshot).into());
-        let kind = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
-        response.headers_mut().insert(CONTENT_TYPE, kind);
-        return Ok(response);
+    let mut callers_gauges = Vec::from_iter(top::gauges(&request).await);
+    let services = services::read_gauges(&request).await?;
+    callers_gauges.extend(services.as_ref().map(ServiceGauges::omitted));
+    let mut text = prometheus(&snapshot(&request.context, true, callers_gauges).await);
+    if let Some(services) = services {
+        // A series without labels gets the configured prefix, unless `prefix_filter` drops it.
+        let mut named = Snapshot { gauges: vec![(Series::named(services::INSTANCES), 0.0)], ..Snapshot::default() };
+        request.context.monitoring.telemetry.rename(&mut named);
+        text.extend(named.gauges.iter().map(|(series, _)| prometheus_services(series, &services)));
     }
-    response::json(&request, &Report::of(&snapshot))
+    let mut response = Response::new(text.into());
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8"));
+    Ok(response)
 }
 
 /// Sends a line of JSON for each interval, while the token may read the agent.
@@ -195,21 +199,36 @@ fn prometheus(snapshot: &Snapshot) -> String {
     let mut out = PrometheusText::default();
     for (series, value) in &snapshot.gauges {
         out.begin(series, "gauge");
-        out.line(series, "", None, value);
+        out.line("", labels_of(series), value);
     }
     for (series, summary) in &snapshot.counters {
         out.begin(series, "counter");
-        out.line(series, "", None, &summary.total_sum);
+        out.line("", labels_of(series), &summary.total_sum);
     }
     for (series, summary) in &snapshot.samples {
         out.begin(series, "summary");
         for (at, quantile) in QUANTILES.into_iter().enumerate() {
-            out.line(series, "", Some(quantile), &summary.quantiles.map_or(f64::NAN, |quantiles| quantiles[at]));
+            let quantile = quantile.to_string();
+            let labels = labels_of(series).chain([("quantile", &*quantile)]);
+            out.line("", labels, &summary.quantiles.map_or(f64::NAN, |quantiles| quantiles[at]));
         }
-        out.line(series, "_sum", None, &summary.total_sum);
-        out.line(series, "_count", None, &summary.total_count);
+        out.line("_sum", labels_of(series), &summary.total_sum);
+        out.line("_count", labels_of(series), &summary.total_count);
     }
     out.text
+}
+
+fn prometheus_services(series: &Series, services: &ServiceGauges) -> String {
+    let mut out = PrometheusText::default();
+    for (labels, count) in services.instances() {
+        out.begin(series, "gauge");
+        out.line("", labels.into_iter(), &count);
+    }
+    out.text
+}
+
+fn labels_of(series: &Series) -> impl Iterator<Item = (&str, &str)> {
+    series.labels.iter().map(|(name, value)| (name.as_str(), value.as_str()))
 }
 
 #[derive(Default)]
@@ -234,13 +253,11 @@ impl<'a> PrometheusText<'a> {
         }
     }
 
-    fn line(&mut self, series: &Series, suffix: &str, quantile: Option<f64>, value: &dyn Display) {
+    fn line<'l>(&mut self, suffix: &str, labels: impl Iterator<Item = (&'l str, &'l str)>, value: &dyn Display) {
         let text = &mut self.text;
         text.extend([&*self.name, suffix]);
-        let quantile = quantile.map(|quantile| quantile.to_string());
-        let labels = series.labels.iter().map(|(name, value)| (name.as_str(), value));
         let mut separator = '{';
-        for (name, value) in labels.chain(quantile.iter().map(|quantile| ("quantile", quantile))) {
+        for (name, value) in labels {
             text.push(std::mem::replace(&mut separator, ','));
             text.extend(sanitized(name));
             text.push_str("=\"");

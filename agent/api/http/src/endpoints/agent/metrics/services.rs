@@ -12,6 +12,38 @@ use crate::handler::request::ApiRequest;
 const SERVICES_MAX: usize = 2_000;
 const NAME_BYTES_MAX: usize = 256;
 
+pub(super) const INSTANCES: &str = "quorate.service.instances";
+
+/// The gauges of all services. They are no [`Series`], whose labels would cost more than their text.
+pub(super) struct ServiceGauges {
+    services: Vec<ServiceCounts>,
+    omitted: usize,
+}
+
+impl ServiceGauges {
+    fn new(mut services: Vec<ServiceCounts>) -> Self {
+        let total = services.len();
+        services.retain(|service| service.name.len() <= NAME_BYTES_MAX);
+        services.sort_by_key(ServiceCounts::rank);
+        services.truncate(SERVICES_MAX);
+        services.sort_by(|one, other| one.name.cmp(&other.name));
+        Self { omitted: total - services.len(), services }
+    }
+
+    pub(super) fn omitted(&self) -> (Series, f64) {
+        (Series::named("quorate.service.omitted"), self.omitted as f64)
+    }
+
+    /// The labels and the value of each series of [`INSTANCES`].
+    pub(super) fn instances(&self) -> impl Iterator<Item = ([(&str, &str); 2], usize)> {
+        self.services.iter().flat_map(|ServiceCounts { name, passing, warning, critical, maintenance }| {
+            let counts =
+                [("critical", critical), ("maintenance", maintenance), ("passing", passing), ("warning", warning)];
+            counts.map(|(status, count)| ([("service_name", &**name), ("status", status)], *count))
+        })
+    }
+}
+
 struct ServiceCounts {
     name: String,
     passing: usize,
@@ -43,44 +75,22 @@ impl ServiceCounts {
     }
 }
 
-/// Returns the gauges of each service's instances by status, as far as the request's token may read them. Returns none
+/// Returns the gauges of each service's instances by status, as far as the request's token may read them. Returns `None`
 /// unless this agent is the leader and has a quorum.
-pub(super) async fn read_gauges(request: &ApiRequest) -> Result<Vec<(Series, f64)>, Error> {
+pub(super) async fn read_gauges(request: &ApiRequest) -> Result<Option<ServiceGauges>, Error> {
     let backend = &request.context.backend;
     if !backend.is_leader() {
-        return Ok(Vec::new());
+        return Ok(None);
     }
-    let Some(server) = backend.local_server() else { return Ok(Vec::new()) };
+    let Some(server) = backend.local_server() else { return Ok(None) };
     let (has_quorum, _) = server.contact();
     if !has_quorum {
-        return Ok(Vec::new());
+        return Ok(None);
     }
     let token = request.authorizer().await?;
     let store = server.store();
-    let counting =
-        || gauges(store.instance_counts(&ReadFilter::new(&token)).into_iter().map(ServiceCounts::of).collect());
-    Ok(bulk::run(store.weight_of_topic(&Topic::Services), counting).await)
-}
-
-/// Returns the series in their order, which spares the caller most of its sorting.
-fn gauges(mut services: Vec<ServiceCounts>) -> Vec<(Series, f64)> {
-    let total = services.len();
-    services.retain(|service| service.name.len() <= NAME_BYTES_MAX);
-    services.sort_by_key(ServiceCounts::rank);
-    services.truncate(SERVICES_MAX);
-    services.sort_by(|one, other| one.name.cmp(&other.name));
-    let omitted = total - services.len();
-    let mut gauges = Vec::new();
-    for ServiceCounts { name, passing, warning, critical, maintenance } in services {
-        let counts = [("critical", critical), ("maintenance", maintenance), ("passing", passing), ("warning", warning)];
-        for (status, count) in counts {
-            let labels = [("service_name", &*name), ("status", status)];
-            let labels = labels.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
-            gauges.push((Series { name: "quorate.service.instances".to_owned(), labels }, count as f64));
-        }
-    }
-    gauges.push((Series::named("quorate.service.omitted"), omitted as f64));
-    gauges
+    let counting = || store.instance_counts(&ReadFilter::new(&token)).into_iter().map(ServiceCounts::of).collect();
+    Ok(Some(ServiceGauges::new(bulk::run(store.weight_of_topic(&Topic::Services), counting).await)))
 }
 
 #[cfg(test)]
@@ -99,10 +109,9 @@ mod tests {
             critical,
             maintenance: 1,
         };
-        let mut gauges = gauges(all.map(counts).collect());
-        assert_eq!(gauges.pop(), Some((Series::named("quorate.service.omitted"), 3.0)));
-        assert_eq!(gauges.len(), 4 * SERVICES_MAX);
-        let mut names: Vec<_> = gauges.iter().map(|(series, _)| &series.labels["service_name"]).collect();
+        let gauges = ServiceGauges::new(all.map(counts).collect());
+        assert_eq!((gauges.omitted().1, gauges.instances().count()), (3.0, 4 * SERVICES_MAX));
+        let mut names: Vec<_> = gauges.instances().map(|([(_, name), _], _)| name).collect();
         names.dedup();
         assert_eq!(names, ["api", "degraded", "down"]);
     }
