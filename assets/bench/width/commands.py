@@ -111,7 +111,6 @@ VERBS = """
     export $name
     plan $new_export
     plan $new_export --folder $folder
-    apply --yes $import_file
     report $name.html
     config
     completion bash
@@ -154,4 +153,5 @@ def commands() -> list[Command]:
 
 
 def verbs() -> list[Verb]:
-    return [*map(Verb, lines(VERBS)), Verb("impact $node", exit_codes=(0, 2, 3))]
+    # The only verb that writes is the last.
+    return [*map(Verb, lines(VERBS)), Verb("impact $node", exit_codes=(0, 2, 3)), Verb("apply --yes $import_file")]

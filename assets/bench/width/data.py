@@ -71,7 +71,7 @@ class Data:
 
     def node_operations(self, number: int) -> Iterator[dict[str, Any]]:
         node = self.nodes[number]
-        meta = {"rack": f"r{number // NODES_PER_RACK}", "zone": f"z{number % 3}"}
+        meta = {"rack": f"r{number // NODES_PER_RACK}", "zone": f"z{number % 3}", "external-node": "true"}
         fields = {"Node": node, "Address": f"10.1.{number >> 8}.{number & 255}", "Meta": meta}
         yield {"Node": {"Verb": "set", "Node": fields}}
         for slot in range(INSTANCES_PER_NODE):

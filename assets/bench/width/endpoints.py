@@ -51,7 +51,7 @@ PARTIAL_READS = words("""
     catalog/nodes catalog/services health/service/$exporter health/state/any kv/?keys&separator=/
 """)
 PARTIAL_PAGES = words("""
-    . nodes services services/$exporter kv/ locks
+    nodes services services/$exporter kv/ locks
 """)
 
 # The reads that a server answers in the same way as a client, or only on a client.

@@ -1,6 +1,5 @@
 """Takes the CPU time of each row of `width`: that of both agents, and of the program if the row runs one."""
 
-import statistics
 import time
 from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
@@ -45,15 +44,15 @@ def timed(site: Site, calls: Sequence[Call]) -> Cost:
     return Cost(total_s * 1e3 / len(calls), wall_s * 1e3 / len(calls), answer_bytes / len(calls))
 
 
-def median_of(batches: Iterator[Cost]) -> Cost:
-    """The median leaves out most garbage collections and snapshots."""
+def cheapest_of(batches: Iterator[Cost]) -> Cost:
+    """Other work of the machine or of an agent, such as a garbage collection, only ever adds to a batch."""
     costs = []
     began = now()
     for cost in batches:
         costs.append(cost)
         if len(costs) == BATCHES or now() - began > ROW_S:
             break
-    return Cost(*map(statistics.median, zip(*costs, strict=True)))
+    return min(costs)
 
 
 def batches(site: Site, next_call: Callable[[], Call], calls_max: int) -> Iterator[Cost]:
@@ -70,10 +69,10 @@ def of_read(site: Site, row: Request) -> Iterator[tuple[str, Cost]]:
     for _ in range(FIRST_CALLS):
         draw = Draw(site)
         draws[draw.fill(row.path)] = draw
-    yield FIRST, median_of(timed(site, [row.prepare(draw)]) for draw in draws.values())
+    yield FIRST, cheapest_of(timed(site, [row.prepare(draw)]) for draw in draws.values())
     draw = next(iter(draws.values()))
     call = row.prepare(draw)
-    yield REPEAT, median_of(batches(site, lambda: call, row.calls_max))
+    yield REPEAT, cheapest_of(batches(site, lambda: call, row.calls_max))
 
     def after_writes() -> Iterator[Cost]:
         while True:
@@ -81,9 +80,9 @@ def of_read(site: Site, row: Request) -> Iterator[tuple[str, Cost]]:
             time.sleep(AFTERMATH_S)
             yield timed(site, [call])
 
-    yield AFTER_WRITE, median_of(after_writes())
+    yield AFTER_WRITE, cheapest_of(after_writes())
 
 
 def of_other(site: Site, row: Row) -> Iterator[tuple[str, Cost]]:
     """Each call has values of its own, so it is a first call."""
-    yield FIRST, median_of(batches(site, lambda: row.prepare(Draw(site)), row.calls_max))
+    yield FIRST, cheapest_of(batches(site, lambda: row.prepare(Draw(site)), row.calls_max))

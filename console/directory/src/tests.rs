@@ -241,7 +241,7 @@ fn mistakes_are_refused_with_place_and_cause() {
 #[cfg(unix)]
 #[test]
 fn a_selected_folder_is_read_without_the_others() {
-    let root = tempfile::tempdir().unwrap();
+    let root = shared_files::temporary_directory("export-").unwrap();
     export(root.path(), &cluster(), everything()).unwrap();
     std::os::unix::fs::symlink("x", root.path().join("keys/other/link")).unwrap();
     let declaration = Declaration::read(root.path(), folder("app"), None).unwrap();
