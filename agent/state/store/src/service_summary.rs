@@ -29,6 +29,13 @@ impl InstanceCounts {
     pub(super) fn all(self) -> HealthCounts {
         self.in_service + self.in_maintenance
     }
+
+    fn merged(self, more: Self) -> Self {
+        Self {
+            in_service: self.in_service + more.in_service,
+            in_maintenance: self.in_maintenance + more.in_maintenance,
+        }
+    }
 }
 
 /// A value that is computed when it is first read. It is no part of the state, so all are equal.
@@ -57,15 +64,15 @@ impl<T: Clone> Memo<T> {
 }
 
 impl Store {
-    /// The instances of each service that the token may read. A service has the first spelling of its name.
+    /// The instances of each service that the token may read. A service has the name of the first of them.
     pub fn instance_counts(&self, token: &ReadFilter<'_>) -> Vec<(String, InstanceCounts)> {
         let viewer = Viewer::of(token);
         let of_service = |row: &Arc<ServiceRow>| {
-            let spellings = self.catalog.counts_of(row, viewer).into_owned().into_iter();
-            spellings.filter(|(name, _)| viewer.reads_service(name)).reduce(|(name, sum), (_, counts)| {
-                let in_service = sum.in_service + counts.in_service;
-                (name, InstanceCounts { in_service, in_maintenance: sum.in_maintenance + counts.in_maintenance })
-            })
+            let spellings = self.catalog.counts_of(row, viewer);
+            let readable = spellings.iter().filter(|(name, _)| viewer.reads_service(name));
+            let counts = readable.map(|(_, counts)| *counts).reduce(InstanceCounts::merged)?;
+            let is_readable = |it: &&Arc<Service>| viewer.reads_node(&it.node) && viewer.reads_service(&it.fields.name);
+            Some((row.instances.values().find(is_readable)?.fields.name.clone(), counts))
         };
         self.catalog.services.values().filter_map(of_service).collect()
     }
