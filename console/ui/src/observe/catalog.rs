@@ -53,7 +53,7 @@ pub(crate) fn apply_check_diff(cluster: &mut Cluster, at: WallTime, mut rows: Ve
         let was_known = checks.known;
         let Update { changed, outdated, has_health_changed } = checks.update(&mut rows, removed, at);
         // A check of a node counts for each service that has an instance there.
-        let has_node_check = rows.iter().chain(&outdated).any(|check| check.service.is_empty());
+        let has_node_check = rows.iter().chain(&outdated).any(|check| check.service_id.is_empty());
         if !was_known || (has_node_check && has_health_changed) {
             services.recount();
         } else {

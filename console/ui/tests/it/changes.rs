@@ -354,7 +354,7 @@ fn differences_leave_the_same_checks_and_counts_as_whole_lists() {
         let rows = own.iter().map(|check| Arc::new(check.clone().into())).collect();
         all.insert(node.clone(), own);
         by_lists.polled(ms, Polled::Checks(all.values().flatten().cloned().collect()));
-        by_differences.polled(ms, Polled::ChecksOfNodes { nodes: vec![node], rows });
+        receive(&mut by_differences, ms, Polled::ChecksOfNodes { nodes: vec![node], rows });
         let [expected, found] = [&mut by_lists, &mut by_differences].map(|scenario| {
             let cluster = &mut scenario.model.cluster;
             cluster.services.count_instances(&cluster.checks);
