@@ -30,7 +30,9 @@ pub(crate) async fn nodes(request: ApiRequest) -> Answer {
     let filter = request.filter_hint();
     if !filter.0.is_empty() {
         match read_dump(&request, MatchingNodes { filter }, "ui nodes", Some(&NODE_INFO), render).await {
-            Err(ErrorResponse { error: Error::Backend(error), .. }) if error.is_unsupported() => {}
+            // A server of 0.7.0 refuses the call.
+            Err(ErrorResponse { error: Error::Backend(error), .. })
+                if matches!(error.origin(), agent_backend::Error::Refused(_)) => {}
             answer => return answer,
         }
     }
