@@ -40,11 +40,11 @@ def table(page: str, name: str) -> list[list[str]]:
 
 def entries() -> list[str]:
     """Returns the beginning of a row's name for each endpoint, command, verb and page."""
-    endpoints = table("reference.md", "endpoints")
+    endpoints = table("http-api.md", "endpoints")
     verbs = [re.sub(r" [A-Z\[.].*", "", row[0]) for row in table("console-reference.md", "verbs")]
     return [
         *(f"{method} {path}" for path, methods, *_ in endpoints for method in methods.split(", ")),
-        *(f"agent {row[0]}" for row in table("reference.md", "commands")),
+        *(f"agent {row[0]}" for row in table("commands.md", "commands")),
         *(verb for verb in verbs if verb != "console get"),
         *(f"GET /ui/{DATACENTER}/{row[1].removeprefix('/ui/DC/')}" for row in table("web.md", "pages")),
     ]

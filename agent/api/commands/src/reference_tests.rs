@@ -1,4 +1,4 @@
-//! Keeps the commands of `assets/docs/reference.md` equal to the table of commands.
+//! Keeps the commands of `assets/docs/commands.md` equal to the table of commands.
 
 use shared_testing::{assert_sections, table};
 
@@ -41,5 +41,5 @@ fn link(path: &str) -> String {
 fn the_reference_has_each_command() {
     let row = |command: &Command| vec![format!("`{}`", command.path), command.synopsis.to_owned(), link(command.path)];
     let rows = commands(COMMANDS).into_iter().map(row);
-    assert_sections("reference.md", &[("commands", table(&["command", "purpose", "described by"], rows))]);
+    assert_sections("commands.md", &[("commands", table(&["command", "purpose", "described by"], rows))]);
 }

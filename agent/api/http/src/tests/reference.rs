@@ -1,4 +1,4 @@
-//! Keeps the endpoints and ACL rules of `assets/docs/reference.md` equal to the table of endpoints, and to the rules
+//! Keeps the endpoints and ACL rules of `assets/docs/http-api.md` equal to the table of endpoints, and to the rules
 //! that the test of access control has shown each to need.
 
 use shared_acl::{Access, Resource, Rules, Scope};
@@ -39,12 +39,12 @@ const PAGES: &[(&str, Page)] = &[
     ("agent/connect/ca", Page::Consul("agent/connect")),
     ("agent/events", Page::Own("events.md")),
     ("agent/health", Page::Consul("agent/service")),
-    ("agent/self-test", Page::Own("http-api.md#self-test")),
+    ("agent/self-test", Page::Own("#self-test")),
     ("agent/service", Page::Consul("agent/service")),
     ("agent/", Page::Consul("agent")),
     ("catalog/gateway-services", Page::Unsupported),
     ("catalog/", Page::Consul("catalog")),
-    ("changes", Page::Own("http-api.md#recent-changes")),
+    ("changes", Page::Own("#recent-changes")),
     ("config", Page::Unsupported),
     ("connect/ca", Page::Consul("connect/ca")),
     ("connect/intentions", Page::Unsupported),
@@ -54,20 +54,20 @@ const PAGES: &[(&str, Page)] = &[
     ("exported-services", Page::Unsupported),
     ("health/ingress", Page::Unsupported),
     ("health/", Page::Consul("health")),
-    ("internal/", Page::Own("http-api.md#endpoints")),
-    ("kv-", Page::Own("history.md#http-api")),
+    ("internal/", Page::Own("#other-endpoints")),
+    ("kv-", Page::Own("#history-of-keys")),
     ("kv/", Page::Consul("kv")),
     ("operator/autopilot", Page::Consul("operator/autopilot")),
-    ("operator/conditions", Page::Own("http-api.md#conditions")),
+    ("operator/conditions", Page::Own("#conditions")),
     ("operator/keyring", Page::Consul("operator/keyring")),
     ("operator/raft", Page::Consul("operator/raft")),
-    ("operator/top", Page::Own("http-api.md#heaviest-callers")),
+    ("operator/top", Page::Own("#heaviest-callers")),
     ("operator/usage", Page::Consul("operator/usage")),
     ("peering", Page::Unsupported),
     ("query", Page::Consul("query")),
     ("session/", Page::Consul("session")),
     ("snapshot", Page::Consul("snapshot")),
-    ("status/bootstrap", Page::Own("http-api.md#endpoints")),
+    ("status/bootstrap", Page::Own("#other-endpoints")),
     ("status/", Page::Consul("status")),
     ("txn", Page::Consul("txn")),
 ];
@@ -155,5 +155,5 @@ fn the_reference_has_each_endpoint_and_rule() {
         ("unsupported endpoints", unsupported.collect::<Vec<_>>().join(", ") + "\n"),
         ("rules", table(&["rule", "covers"], rules)),
     ];
-    assert_sections("reference.md", &sections);
+    assert_sections("http-api.md", &sections);
 }
