@@ -145,8 +145,13 @@ fn is_help(word: &str) -> bool {
 /// The help text with the list of commands.
 fn usage(program: &str) -> String {
     format!(
-        "Usage: {program} [--version] [--help] <command> [<args>]\n\nAvailable commands are:\n{}\n\
-         Without a command it runs an agent.\n",
+        "Usage: {program} [--version] [--help] <command> [<args>]\n\n  \
+         Quorate's agent and its commands: service discovery, health checks and a\n  \
+         key-value store, compatible with Consul.\n\n  \
+         Without a command it runs an agent; \"{program} agent -help\" lists its options.\n  \
+         To try it, start one server that keeps nothing on disk:\n\n      \
+         $ {program} -dev\n\n\
+         Available commands are:\n{}",
         list(COMMANDS)
     )
 }
@@ -198,6 +203,12 @@ mod tests {
         check("agent -server", "agent -server");
         check("-server -h", "0 Usage: agent agent [options]");
         check("agent --help", "0 Usage: agent agent [options]");
+    }
+
+    #[test]
+    fn the_help_says_what_the_program_is_and_how_to_try_it() {
+        let help = usage("agent");
+        assert!(help.contains("service discovery") && help.contains("$ agent -dev\n"), "{help}");
     }
 
     #[test]

@@ -65,81 +65,12 @@ const WITH_FILES: &[&str] = &["export", "plan", "apply"];
 
 /// All flags, in the order of the help. Help, completions and the parser use this table.
 pub const FLAGS: &[Flag] = &[
-    flag(
-        "addr",
-        "HOST:PORT",
-        "an agent  [$CONSUL_HTTP_ADDR, 127.0.0.1:8500]\n\
-         also https://HOST/PATH, unix://PATH, ssh://USER@HOST\n\
-         repeat it for agents that take over after a failure",
-        |options, value| {
-            options.addresses.push(parse_address(value)?);
-            Ok(())
-        },
-    ),
-    flag("token", "TOKEN", "ACL token  [$CONSUL_HTTP_TOKEN]", |options, value| {
-        options.token = Some(Secret::new(value));
-        Ok(())
-    }),
-    flag(
-        "token-file",
-        "FILE",
-        "file with the token  [$CONSUL_HTTP_TOKEN_FILE]",
-        |options, value| {
-            options.token_file = Some(value.into());
-            Ok(())
-        },
-    ),
-    flag(
-        "ca-file",
-        "FILE",
-        "CA certificates for https://  [$CONSUL_CACERT]",
-        |options, value| {
-            options.ca_file = Some(value.into());
-            Ok(())
-        },
-    ),
-    flag("ca-path", "DIR", "directory of CA certificates  [$CONSUL_CAPATH]", |options, value| {
-        options.ca_path = Some(value.into());
-        Ok(())
-    }),
-    flag("client-cert", "FILE", "certificate of this console  [$CONSUL_CLIENT_CERT]", |options, value| {
-        options.client_cert = Some(value.into());
-        Ok(())
-    }),
-    flag("client-key", "FILE", "key of that certificate  [$CONSUL_CLIENT_KEY]", |options, value| {
-        options.client_key = Some(value.into());
-        Ok(())
-    }),
-    flag(
-        "tls-server-name",
-        "NAME",
-        "name in the agent certificate, if it is not the address  [$CONSUL_TLS_SERVER_NAME]",
-        |options, value| {
-            options.tls_server_name = Some(value.to_owned());
-            Ok(())
-        },
-    ),
-    flag("context", "NAME", "a cluster of console.toml, with addresses and token", |options, value| {
-        options.context = Some(value.to_owned());
-        Ok(())
-    }),
-    flag("config", "FILE", "the settings  [~/.config/quorate/console.toml]", |options, value| {
-        options.config = Some(value.into());
-        Ok(())
-    }),
-    flag("datacenter", "NAME", "this datacenter, at its servers or through the agent", |options, value| {
-        options.datacenter = Some(value.to_owned());
-        Ok(())
-    }),
     flag("datacenters", "N", "demo: run this many federated datacenters, 1 to 5  [1]", |options, value| {
         let count = value.parse().ok().filter(|count| (1..=5).contains(count));
         options.datacenters = Some(count.ok_or_else(|| eyre!("must be a number from 1 to 5, not {value:?}"))?);
         Ok(())
     })
     .only(&["demo"]),
-    switch("send-token", "also send the token to the agents of the member list", sets!(send_token)),
-    switch("ssh-servers", "with ssh://, log in to the other servers too, and send them the token", sets!(ssh_servers)),
-    switch("no-discover", "connect to the given addresses only", sets!(no_discover)),
     flag("color", "WHEN", "auto, always, never, 16 or 256  [auto]", |options, value| {
         options.colors = parse_colors(value)?;
         Ok(())
@@ -384,6 +315,76 @@ pub const FLAGS: &[Flag] = &[
         Ok(())
     })
     .only(&["apply"]),
+    // The flags of the connection come after those of each verb.
+    flag(
+        "addr",
+        "HOST:PORT",
+        "an agent  [$CONSUL_HTTP_ADDR, 127.0.0.1:8500]\n\
+         also https://HOST/PATH, unix://PATH, ssh://USER@HOST\n\
+         repeat it for agents that take over after a failure",
+        |options, value| {
+            options.addresses.push(parse_address(value)?);
+            Ok(())
+        },
+    ),
+    flag("token", "TOKEN", "ACL token  [$CONSUL_HTTP_TOKEN]", |options, value| {
+        options.token = Some(Secret::new(value));
+        Ok(())
+    }),
+    flag(
+        "token-file",
+        "FILE",
+        "file with the token  [$CONSUL_HTTP_TOKEN_FILE]",
+        |options, value| {
+            options.token_file = Some(value.into());
+            Ok(())
+        },
+    ),
+    flag(
+        "ca-file",
+        "FILE",
+        "CA certificates for https://  [$CONSUL_CACERT]",
+        |options, value| {
+            options.ca_file = Some(value.into());
+            Ok(())
+        },
+    ),
+    flag("ca-path", "DIR", "directory of CA certificates  [$CONSUL_CAPATH]", |options, value| {
+        options.ca_path = Some(value.into());
+        Ok(())
+    }),
+    flag("client-cert", "FILE", "certificate of this console  [$CONSUL_CLIENT_CERT]", |options, value| {
+        options.client_cert = Some(value.into());
+        Ok(())
+    }),
+    flag("client-key", "FILE", "key of that certificate  [$CONSUL_CLIENT_KEY]", |options, value| {
+        options.client_key = Some(value.into());
+        Ok(())
+    }),
+    flag(
+        "tls-server-name",
+        "NAME",
+        "name in the agent certificate, if it is not the address  [$CONSUL_TLS_SERVER_NAME]",
+        |options, value| {
+            options.tls_server_name = Some(value.to_owned());
+            Ok(())
+        },
+    ),
+    flag("context", "NAME", "a cluster of console.toml, with addresses and token", |options, value| {
+        options.context = Some(value.to_owned());
+        Ok(())
+    }),
+    flag("config", "FILE", "the settings  [~/.config/quorate/console.toml]", |options, value| {
+        options.config = Some(value.into());
+        Ok(())
+    }),
+    flag("datacenter", "NAME", "this datacenter, at its servers or through the agent", |options, value| {
+        options.datacenter = Some(value.to_owned());
+        Ok(())
+    }),
+    switch("send-token", "also send the token to the agents of the member list", sets!(send_token)),
+    switch("ssh-servers", "with ssh://, log in to the other servers too, and send them the token", sets!(ssh_servers)),
+    switch("no-discover", "connect to the given addresses only", sets!(no_discover)),
     switch("version", "print the version", sets!(version)),
     switch("help", "print this help", sets!(help)),
 ];

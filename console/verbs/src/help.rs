@@ -71,6 +71,15 @@ mod tests {
     }
 
     #[test]
+    fn the_flags_of_a_verb_come_before_those_of_the_connection() {
+        for (name, flag) in [(SCREEN, "--read-only"), ("wait", "--timeout"), ("apply", "--plan")] {
+            let help = of_verb(&verbs().find(|verb| verb.name == name).expect("a verb"));
+            let (own, _) = help.split_once("\n  --addr ").expect("the first flag of the connection");
+            assert!(own.contains(&format!("\n  {flag} ")) && !own.contains("--ca-file"), "{help}");
+        }
+    }
+
+    #[test]
     fn every_flag_is_in_the_help_of_its_own_verbs() {
         let has = |verb: &Verb, name: &str| of_verb(verb).contains(&format!("\n  --{name} "));
         for verb in verbs() {

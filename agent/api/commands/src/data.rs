@@ -23,8 +23,7 @@ pub(super) const GROUP: Group = Group {
 };
 
 pub(super) const CONFIG_DIR_FLAG: Flag =
-    Flag::new("config-dir", Kind::String, "Configuration directory of the agent. The default is /etc/quorate.")
-        .default(CONFIG_DIR);
+    Flag::new("config-dir", Kind::String, "Configuration directory of the agent.").default(CONFIG_DIR);
 pub(super) const DATA_DIR_FLAG: Flag =
     Flag::new("data-dir", Kind::String, "Data directory of the agent, if not that in -config-dir.");
 

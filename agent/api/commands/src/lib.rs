@@ -179,8 +179,8 @@ impl Command {
     pub fn help(&self, program: &str) -> String {
         let line = format!("Usage: {program} {} {}", self.path, self.arguments);
         let mut parts = vec![line.trim_end().to_owned(), self.description.replace("{program}", program)];
-        parts.push(flags::options("HTTP API Options", &connection::flags(self.target)));
         parts.push(flags::options("Command Options", &[self.flags]));
+        parts.push(flags::options("HTTP API Options", &connection::flags(self.target)));
         let parts: Vec<&str> = parts.iter().map(|part| part.trim_end()).filter(|part| !part.is_empty()).collect();
         parts.join("\n\n") + "\n"
     }

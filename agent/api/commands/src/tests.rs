@@ -25,6 +25,13 @@ fn commands_are_sorted_and_have_a_help_text() {
 }
 
 #[test]
+fn the_flags_of_a_command_come_before_those_of_the_connection() {
+    let help = members::MEMBERS.help("agent");
+    let (own, connection) = help.split_once("HTTP API Options").expect("both sections");
+    assert!(own.contains("\n  -detailed\n") && connection.contains("\n  -ca-file="), "{help}");
+}
+
+#[test]
 fn no_flag_is_defined_twice() {
     visit_all(COMMANDS, &mut |entry, _| {
         if let Entry::Command(command) = entry {

@@ -98,13 +98,11 @@ pub(super) const OTHER_FLAGS: &[Flag] = &[
     Flag::new("hcl", flags::Kind::List, "Configuration text in HCL. Can be repeated."),
 ];
 
-/// The flag `-datacenter`, which Consul's help lists apart, among the HTTP API options.
-static SHARED: LazyLock<Vec<Flag>> = LazyLock::new(|| setting_flags(|name| name == "datacenter"));
-static OWN: LazyLock<Vec<Flag>> = LazyLock::new(|| setting_flags(|name| name != "datacenter"));
+/// [`SETTING_FLAGS`] as a table for the parser.
+static SETTING_TABLE: LazyLock<Vec<Flag>> = LazyLock::new(setting_flags);
 
-fn setting_flags(is_wanted: fn(&str) -> bool) -> Vec<Flag> {
-    let wanted = SETTING_FLAGS.iter().filter(|(name, _)| is_wanted(name));
-    wanted.filter_map(|(name, path)| Some(setting_flag(name, lookup::key(path)?))).collect()
+fn setting_flags() -> Vec<Flag> {
+    SETTING_FLAGS.iter().filter_map(|(name, path)| Some(setting_flag(name, lookup::key(path)?))).collect()
 }
 
 fn setting_flag(name: &'static str, key: &super::key::Key) -> Flag {
@@ -125,12 +123,14 @@ fn setting_flag(name: &'static str, key: &super::key::Key) -> Flag {
         }
     };
     let can_repeat = if kind == flags::Kind::List { " Can be repeated." } else { "" };
+    // Only the help shows this default: `parse` ignores a flag that is not given.
+    let default = Some(key.default_value(false)).filter(|default| *default != "false").unwrap_or_default();
     // Leaked once for each flag, because flag tables hold static texts.
-    Flag::new(name, kind, format!("{help}{can_repeat}").leak()).value(value)
+    Flag::new(name, kind, format!("{help}{can_repeat}").leak()).value(value).default(default)
 }
 
-fn tables() -> [&'static [Flag]; 3] {
-    [&SHARED, &OWN, OTHER_FLAGS]
+fn tables() -> [&'static [Flag]; 2] {
+    [&SETTING_TABLE, OTHER_FLAGS]
 }
 
 /// The parsed flags.
@@ -205,9 +205,9 @@ fn value(parsed: &flags::Parsed, name: &str, kind: Kind) -> Value {
 pub fn help() -> String {
     format!(
         "Usage: agent agent [options]\n\n  Starts an agent and runs until an interrupt is received. The agent is\n  \
-         one node of a cluster: a server with -server, otherwise a client.\n\n{}\n{}",
-        flags::options("HTTP API Options", &[&SHARED]),
-        flags::options("Command Options", &[&OWN, OTHER_FLAGS]),
+         one node of a cluster: a server with -server, otherwise a client.\n  \
+         To try it, give -dev: that starts one server that keeps nothing on disk.\n\n{}",
+        flags::options("Command Options", &tables()),
     )
 }
 
@@ -220,6 +220,11 @@ mod tests {
         for (name, path) in SETTING_FLAGS {
             assert!(lookup::key(path).is_some(), "-{name} sets {path}, which has no row in config/table.rs");
         }
+    }
+
+    #[test]
+    fn the_help_has_the_defaults_of_settings() {
+        assert!(help().contains("The default is 8500."), "{}", help());
     }
 
     #[test]

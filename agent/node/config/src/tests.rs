@@ -144,8 +144,15 @@ fn all_problems_are_reported_at_once_with_their_source() {
         text,
         "==> 3 errors occurred:\n\t* retry_interval: invalid duration: \"x\": time: invalid duration \"x\"\n\t\
          * bootstrap_expect cannot be -1. Must be greater than or equal to zero\n\t* data_dir cannot be empty\n\n    \
-         retry_interval = \"x\" (flags-0.hcl:1)\n    bootstrap_expect = -1 (flag -bootstrap-expect)\n"
+         retry_interval = \"x\" (flags-0.hcl:1)\n    bootstrap_expect = -1 (flag -bootstrap-expect)\n    \
+         give -data-dir=DIR, or -dev to try an agent that keeps nothing on disk; -help explains more\n"
     );
+}
+
+#[test]
+fn a_start_without_arguments_names_the_next_step() {
+    let text = loaded("").expect_err("no data directory").to_string();
+    assert!(text.starts_with("==> data_dir cannot be empty\n    give -data-dir=DIR, or -dev "), "{text}");
 }
 
 #[test]

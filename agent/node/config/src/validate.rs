@@ -42,7 +42,10 @@ pub(super) fn check(v: &mut Values<'_>, config: &mut Config) {
 
 fn data_dir(v: &mut Values<'_>, config: &Config) {
     match &config.data_dir {
-        None if !config.dev => v.refuse("data_dir", "data_dir cannot be empty"),
+        None if !config.dev => {
+            let next = "give -data-dir=DIR, or -dev to try an agent that keeps nothing on disk; -help explains more";
+            v.refuse_with_reason("data_dir", "data_dir cannot be empty", next);
+        }
         Some(dir) if super::files::is_other_than_directory(dir) => {
             let text = format!("data_dir {:?} is not a directory", dir.to_string_lossy());
             v.refuse("data_dir", text);

@@ -239,7 +239,12 @@ pub fn options(title: &str, tables: &[&'static [Flag]]) -> String {
         .into_iter()
         .map(|flag| {
             let value = if flag.value.is_empty() { String::new() } else { format!("=<{}>", flag.value) };
-            format!("  -{}{value}\n{}", flag.name, wrap(flag.help, 67, "     "))
+            let default = match flag.default {
+                "" => String::new(),
+                default => format!(" The default is {default}."),
+            };
+            let help = format!("{}{default}", flag.help);
+            format!("  -{}{value}\n{}", flag.name, wrap(&help, 67, "     "))
         })
         .collect();
     if rows.is_empty() { String::new() } else { format!("{title}\n\n{}", rows.join("\n")) }

@@ -99,6 +99,12 @@ fn usage_has_the_format_of_go() {
 }
 
 #[test]
+fn options_name_their_defaults() {
+    const DAYS: &[Flag] = &[Flag::new("days", Kind::Int, "Validity.").default("365")];
+    assert_eq!(options("Options", &[DAYS]), "Options\n\n  -days=<int>\n     Validity. The default is 365.\n");
+}
+
+#[test]
 fn options_are_sorted_and_wrapped() {
     const LONG: &[Flag] = &[
         Flag::new("b", Kind::Bool, "One two three four five six seven eight nine ten eleven twelve thirteen fourteen."),
