@@ -235,7 +235,7 @@ fn advice_for_waiting(identity: &Identity, is_server: bool, elects_itself: bool)
         ),
         // Any other server is meant to wait for a leader, and logs its own advice if there is none.
         (_, Decision::Join) if is_empty_server && elects_itself => format!(
-            "this server founds no cluster, since {other} runs with one, and waits for its leader; to replace that \
+            "this server bootstraps no cluster, since {other} runs with one, and waits for its leader; to replace that \
              cluster, stop all servers of the old one"
         ),
         _ => return None,

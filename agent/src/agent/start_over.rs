@@ -73,7 +73,7 @@ pub(super) async fn restart(
     let running = super::launch(start, None, tasks).await?;
     for registration in registrations {
         if let Err(error) = running.local.change(registration).await {
-            tracing::error!(target: "agent", %error, "failed to repeat a registration");
+            tracing::error!(target: "agent", %error, "failed to restore a registration");
         }
     }
     let mut members = running.lan.members();

@@ -154,7 +154,7 @@ fn a_sink_that_cannot_be_obeyed_is_refused() {
     let file = dir.path().join("audit.hcl");
     for (sinks, expected) in [
         (r#"sink "a" { path = "a" delivery_guarantee = "enforced" }"#, "must be best-effort"),
-        (r#"sink "a" { path = "a" rotate = 1 }"#, "unknown key rotate"),
+        (r#"sink "a" { path = "a" rotate = 1 }"#, "unknown option rotate"),
         (r#"sink "a" { path = "a" } sink "b" { path = "a" }"#, "same path"),
         (r#"sink { path = "a" }"#, "path must name a file"),
     ] {

@@ -115,7 +115,7 @@ fn is_refused_for_every_kind(way: &Way, kinds: impl IntoIterator<Item = (&'stati
     for kind in kinds {
         let path = way.create(&kind);
         let index = way.index_of(&path, "first");
-        let refusal = (501, "repeat the request without ?cas=");
+        let refusal = (501, "retry without ?cas=");
         way.expect("PUT", &path, index, &version(&kind.2, "lost"), refusal);
         way.expect("DELETE", &path, index, NONE, refusal);
         assert_eq!(way.index_of(&path, "first"), index);

@@ -150,7 +150,7 @@ fn a_repetition_is_authorized_again_and_its_denial_leaves_the_outcome_unknown() 
     let operations = json!([{"KV": {"Verb": "set", "Key": "txn"}}]).to_string();
     let denied = site.put_with_lost_answer(&format!("/v1/txn?token={}", field("SecretID")), &operations, revoke);
     assert!(denied.status == 500 && denied.body.starts_with("the outcome of the write is unknown"), "{denied:?}");
-    assert!(denied.body.ends_with("its repetition was denied"), "{denied:?}");
+    assert!(denied.body.ends_with("its retry was denied"), "{denied:?}");
     assert_eq!(server.get("/v1/kv/txn").status, 200);
 }
 

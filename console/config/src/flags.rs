@@ -281,15 +281,15 @@ pub const FLAGS: &[Flag] = &[
         Ok(())
     })
     .only(WITH_FILES),
-    flag("folder", "FOLDER", "only the keys in this folder, and any --kind; repeat it for more", |options, value| {
+    flag("folder", "FOLDER", "only the keys with this prefix, and any --kind; repeat it for more", |options, value| {
         if value.is_empty() {
-            bail!("needs a folder of keys, or / for all");
+            bail!("needs a prefix of keys, or / for all");
         }
         options.folders.push(value.to_owned());
         Ok(())
     })
     .only(WITH_FILES),
-    flag("only", "PATTERN", "export: claim only these names of a kind, such as policies/shop-*", |options, value| {
+    flag("only", "PATTERN", "export: manage only these names of a kind, such as policies/shop-*", |options, value| {
         options.only.push(value.to_owned());
         Ok(())
     })
@@ -299,9 +299,9 @@ pub const FLAGS: &[Flag] = &[
         Ok(())
     })
     .only(WITH_FILES),
-    flag("into", "FOLDER", "apply the keys of DIR to this folder instead of their own", |options, value| {
+    flag("into", "FOLDER", "apply the keys of DIR under this prefix instead of their own", |options, value| {
         if value.is_empty() {
-            bail!("needs a folder of keys, or / for all");
+            bail!("needs a prefix of keys, or / for all");
         }
         options.into = Some(value.to_owned());
         Ok(())
@@ -309,7 +309,7 @@ pub const FLAGS: &[Flag] = &[
     .only(PLANNING),
     switch("strict", "fail if the plan has a warning", sets!(strict)).only(PLANNING),
     switch("reveal", "show the values in a plan that may be secrets", sets!(reveal)).only(PLANNING),
-    switch("prune", "also delete objects without a file, in the claim of DIR", sets!(prune)).only(PLANNING),
+    switch("prune", "also delete objects without a file, in the scope of DIR", sets!(prune)).only(PLANNING),
     flag("plan", "ID", "apply: stop unless the plan is still the one that console plan printed", |options, value| {
         options.plan = Some(value.to_owned());
         Ok(())

@@ -18,17 +18,17 @@ pub enum Error {
     File { path: PathBuf, cause: FileError },
     #[error("--kind must be one of {}, not {name:?}", kind_names().join(", "), name = .0)]
     UnknownKind(String),
-    #[error("{MANIFEST} does not claim {0}; add it there, or remove the flag")]
+    #[error("{MANIFEST} does not have {0} in its scope; add it there, or remove the flag")]
     Unclaimed(String),
     #[error(transparent)]
     Pattern(#[from] InvalidPattern),
-    #[error("{MANIFEST} claims the {} with other patterns or none; put the pattern into its list \"only\"", folder_name(*.0))]
+    #[error("{MANIFEST} selects the {} with other patterns or none; put the pattern into its list \"only\"", folder_name(*.0))]
     ClaimedOtherwise(Kind),
     #[error("the file of kv export and --into concern only keys; remove --kind")]
     OnlyKeys,
-    #[error("--into needs one folder to take the keys from; name it with --folder")]
+    #[error("--into needs one prefix to take the keys from; name it with --folder")]
     SeveralFolders,
-    #[error("the file of kv export claims no folder; name the one to prune with --folder")]
+    #[error("the file of kv export has no scope; name the prefix to prune with --folder")]
     NothingToPrune,
     #[error("read the {}: {cause}", folder_name(*.kind))]
     Read { kind: Kind, cause: Box<JobError> },
@@ -92,7 +92,7 @@ pub enum FileError {
     KeysWithoutFolders,
     #[error("it has flags for the key {0:?}, which has no file; remove that line")]
     FlagsWithoutKey(String),
-    #[error("it is outside the folders and patterns that {MANIFEST} claims; add it there, or remove the file")]
+    #[error("it is outside the folders and patterns in the scope of {MANIFEST}; add it there, or remove the file")]
     OutsideOfClaim,
     #[error("the files of this folder end with {0}; rename or remove it")]
     Extension(&'static str),
@@ -109,7 +109,7 @@ pub enum FileError {
     UnreadButPruned { name: Name, escaped: String },
     #[error("this name is not read, so --prune would delete {}; leave that alone with --exclude, or remove the file", label(.0))]
     UnreadInPlainTree(Name),
-    #[error("git ignores this file, so --prune cannot tell that {} should go; exclude it from the claim, or delete it by hand", label(.0))]
+    #[error("git ignores this file, so --prune cannot tell that {} should go; exclude it from the scope, or delete it by hand", label(.0))]
     IgnoredButPruned(Name),
     #[error("it is not read, and may be the file of {}, which --prune would delete; move it back, or remove it", label(.0))]
     MovedButPruned(Name),
@@ -121,7 +121,7 @@ pub enum FileError {
     TooManyUnread(usize),
     #[error("it belongs to an export, whose files are no plain keys; give the directory of that export")]
     ExportInPlainTree,
-    #[error("it is missing, so --prune would delete all claimed keys; if you mean that, create the folder")]
+    #[error("it is missing, so --prune would delete all keys in scope; if you mean that, create the folder")]
     NoKeysFolder,
     #[error("it has no keys, so --prune would empty the folder; delete that by hand if you mean it")]
     EmptyTree,

@@ -58,7 +58,7 @@ impl Unread {
             ignored.retain(|path| !committed.contains(path.trim_start_matches("./")));
         }
         let lines = [
-            line(Mark::Quiet, "not read, as outside of the claim", self.others.iter().map(String::as_str).collect()),
+            line(Mark::Quiet, "not read, as outside of the scope", self.others.iter().map(String::as_str).collect()),
             line(
                 Mark::Quiet,
                 "not read, as hidden files, backups or READMEs",
@@ -66,7 +66,7 @@ impl Unread {
             ),
             line(
                 Mark::Warning,
-                "git ignores these files, so exclude their objects from the claim",
+                "git ignores these files, so exclude their objects from the scope",
                 ignored.into_iter().collect(),
             ),
         ];

@@ -301,7 +301,7 @@ fn spawn(name: &str, arguments: &[String], log: &Path, directory: &Path) -> Resu
     let stdout = shared_files::create(log, Access::Owner, IfExists::Append);
     let stdout = stdout.wrap_err_with(|| format!("open {}", log.display()))?;
     let stderr = stdout.try_clone().wrap_err_with(|| format!("open {}", log.display()))?;
-    Command::new(std::env::current_exe().wrap_err("find the path of this program")?)
+    Command::new(std::env::current_exe().wrap_err("find the path of this binary")?)
         .args(arguments)
         .env(PARENT, getpid().to_string())
         .env(DIRECTORY, directory)

@@ -130,9 +130,9 @@ const VERBS: &[Verb] = &[
         name: SCREEN,
         group: Group::Screen,
         arguments: "",
-        help: "show a cluster on the screen; the default verb\n\
+        help: "show a cluster on the screen; the default\n\
                The key ? lists its keys. Closing it does not affect the cluster.\n\
-               For :restart and :migrate, it also takes the flags of those verbs.\n\
+               For :restart and :migrate, it also takes the flags of those subcommands.\n\
                CONSUL_HTTP_SSL, CONSUL_HTTP_SSL_VERIFY and CONSUL_HTTP_AUTH work as with consul.",
         flags: SCREEN_FLAGS,
         run: Run::Function(run_screen),
@@ -228,7 +228,7 @@ const VERBS: &[Verb] = &[
         group: Group::Questions,
         arguments: "[NODE...]",
         help: "print quorum, services and locks without these nodes\n\
-               --filter chooses among the catalog-nodes, and --group zone takes each zone in turn.\n\
+               --filter chooses among the catalog-nodes, and --group zone takes one zone at a time.\n\
                Exit code after a crash: 0 if one more server may fail, 2 if none may, \
                3 if the quorum is lost; 1 on an error. For services and locks, --json has Severe.",
         flags: &["addr", "json", "filter", "group"],
@@ -286,7 +286,7 @@ const VERBS: &[Verb] = &[
         group: Group::Files,
         arguments: "DIR",
         help: "write keys, ACL objects and queries as files\n\
-               A later export refreshes what DIR claims, and keeps the edits that are not applied.\n\
+               A later export refreshes the scope of DIR, and keeps the edits that are not applied.\n\
                Tokens and auth methods are not exported.\n\
                Exit code: 0 if it is complete, 2 if ACLs hide objects, 1 on an error.",
         flags: &["addr", "json", "kind", "folder", "only", "exclude"],
@@ -389,7 +389,7 @@ fn run(arguments: Vec<String>, demo: Option<Demo>) -> Result<ExitCode> {
     let named = arguments.split_first().filter(|(first, _)| !first.starts_with('-'));
     let (name, arguments) = named.map_or((SCREEN, &arguments[..]), |(name, rest)| (name, rest));
     let Some(mut verb) = verbs().find(|verb| verb.name == name) else {
-        bail!("unknown verb {name:?}; see console --help");
+        bail!("unknown subcommand {name:?}; see console --help");
     };
     let with_help = |error| eyre!("{error}; see console {name} --help");
     let mut options = Options::parse(arguments).map_err(with_help)?;

@@ -73,7 +73,7 @@ fn zsh() -> String {
         let _ = writeln!(text, "    {} \\", quoted(&format!("{star}--{}[{help}]{value}", flag.name)));
     }
     let shells = SHELLS.join(" ");
-    let _ = writeln!(text, "    '1:verb:{{_describe verb verbs}}' \\\n    '2:argument:({shells} {})'", kinds());
+    let _ = writeln!(text, "    '1:subcommand:{{_describe verb verbs}}' \\\n    '2:argument:({shells} {})'", kinds());
     text
 }
 

@@ -13,9 +13,9 @@ pub(crate) fn of_program() -> String {
     let groups: String = Group::LISTED.into_iter().map(|group| format!("{group:?}:\n{}", verb_rows(group))).collect();
     format!(
         "console: a live view of a Consul-compatible cluster\n\n\
-         usage: console [VERB] [--addr HOST:PORT] [--token-file FILE] [flags]\n\n\
+         usage: console [SUBCOMMAND] [--addr HOST:PORT] [--token-file FILE] [flags]\n\n\
          {groups}\n\
-         console VERB --help has the flags and the exit codes of a verb.\n"
+         console SUBCOMMAND --help has the flags and the exit codes of a subcommand.\n"
     )
 }
 

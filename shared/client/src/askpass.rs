@@ -38,7 +38,7 @@ pub fn answer_ssh_prompt() -> Option<ExitCode> {
 #[cfg(unix)]
 pub(super) fn link(directory: &Path) -> io::Result<PathBuf> {
     let link = directory.join(LINK_NAME);
-    let program = PROGRAM.get().ok_or_else(|| io::Error::other("the path of this program is unknown"))?;
+    let program = PROGRAM.get().ok_or_else(|| io::Error::other("the path of this binary is unknown"))?;
     if !link.is_symlink() {
         std::os::unix::fs::symlink(program, &link)?;
     }

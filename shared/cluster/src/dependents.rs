@@ -118,7 +118,7 @@ impl Dependents {
             lines.push((Mark::Good, t!("no token, role or binding rule here depends on it").to_owned()));
         }
         if !self.tokens.is_empty() {
-            lines.push((Mark::Unknown, t!("the cluster does not know which programs hold a token").to_owned()));
+            lines.push((Mark::Unknown, t!("the cluster does not know which applications hold a token").to_owned()));
         }
         if self.has_unseen_local_tokens {
             lines.push((Mark::Unknown, t!("local tokens of other datacenters are not listed").to_owned()));

@@ -15,7 +15,7 @@ use super::losses::Loss;
 use super::{AgentFacts, CatalogNode, FINDINGS_MAX, Facts, Finding, names, per_finding};
 
 /// The default of `kv_max_value_size`.
-const VALUE_BYTES_MAX: usize = 512 << 10;
+pub(super) const VALUE_BYTES_MAX: usize = 512 << 10;
 
 /// Why an agent does not write its registrations, and the fix.
 fn sync_obstacle(facts: &Facts<'_>, agent: &AgentFacts) -> (&'static str, String) {
@@ -69,7 +69,7 @@ pub(super) fn node_not_synced(facts: &Facts<'_>) -> Vec<Finding> {
         facts.member(name).is_some_and(|it| is_quorate(&it.tags)) && !facts.reports(name, &[Kind::AgentToken])
     };
     let fix = if is_collected && unregistered.names.iter().all(has_good_token) {
-        t!("they report no refused token; if a program overwrites their nodes by `/v1/catalog/register`, let it use `/v1/agent/service` there").to_owned()
+        t!("they report no refused token; if an application overwrites their nodes by `/v1/catalog/register`, let it use `/v1/agent/service` there").to_owned()
     } else if has_acls {
         t!(
             "ACLs probably block them and their services; on each, set `acl.tokens.agent` to a token with node:write, then `{program} reload`",

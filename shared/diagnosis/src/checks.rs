@@ -17,7 +17,7 @@ use super::losses::Loss;
 use super::{CheckReport, FINDINGS_MAX, Facts, Finding, Instances, Rule, SECOND_US, Severity, joined, names, remedies};
 
 /// A check that has been critical for this long is a failure, and not just its instance starting or stopping.
-const LONG_CRITICAL_US: u64 = 60 * SECOND_US;
+pub(super) const LONG_CRITICAL_US: u64 = 60 * SECOND_US;
 /// The failures of this many services on one node are one finding.
 const SERVICES_OF_NODE_MIN: usize = 3;
 const INSTANCES_NAMED_MAX: usize = 16;
@@ -78,7 +78,7 @@ impl CheckReport<'_> {
             )
         } else if self.awaits_result() {
             t!(
-                "the check {id} is critical until it first passes; the result of a TTL check must come from its program",
+                "the check {id} is critical until it first passes; the result of a TTL check must come from its application",
                 id
             )
         } else if self.service.is_empty() {

@@ -58,12 +58,14 @@ impl Interrupted {
             Self::Agent => t!(
                 "if that was not planned, read its log and its host's journal; a restart loses tokens that are not persisted"
             ),
-            Self::Reload => t!("if that was not planned, look for the program that sends `reload` or SIGHUP"),
+            Self::Reload => t!("if that was not planned, look for the application that sends `reload` or SIGHUP"),
             Self::Lock => t!("if its holder has not deleted it, `console get changes` names the token that has"),
             Self::Check => {
                 t!("if the instance was well, raise the check's `timeout` or TTL, or set `failures_before_critical`")
             }
-            Self::Session => t!("if its program still runs, let it renew earlier, or bind the session to fewer checks"),
+            Self::Session => {
+                t!("if its application still runs, let it renew earlier, or bind the session to fewer checks")
+            }
         }
     }
 }

@@ -37,7 +37,7 @@ impl Loss {
             Self::Tag => t!("lookups by a removed tag find nothing"),
             Self::Key => t!("a deleted key loses its value and its lock"),
             Self::Session => t!("a destroyed session releases or deletes the keys that it has locked"),
-            Self::Token => t!("programs that still use a deleted token are refused"),
+            Self::Token => t!("applications that still use a deleted token are refused"),
             Self::Grant => t!("tokens lose the permissions of a deleted policy or role"),
             Self::BindingRule => t!("later logins get nothing from a deleted rule"),
             Self::Query => t!("a deleted query loses its definition and its DNS name"),

@@ -28,8 +28,8 @@ const SPREAD_FACTOR: f64 = 10.0;
 /// wakes every watcher of the service.
 const INSTANCE_CHANGES: [f64; 2] = [0.9, 2.5];
 /// The number of goroutines that is normal for an agent. A server is allowed some more for each member.
-const GOROUTINES_MAX: u64 = 2_000;
-const GOROUTINES_PER_MEMBER: u64 = 50;
+pub(super) const GOROUTINES_MAX: u64 = 2_000;
+pub(super) const GOROUTINES_PER_MEMBER: u64 = 50;
 
 const fn rate(requests_per_second: f64, bytes_per_second: f64) -> Rate {
     Rate { requests_per_second, bytes_per_second }
@@ -207,7 +207,10 @@ fn of_group(census: &Census, severity: Severity, group: &RecordGroup) -> Finding
     let growth = (group.growth > 0)
         .then(|| t!("{count} more within {seconds} s", count = group.growth, seconds = census.seconds));
     let fix = joined([
-        Some(t!("find the program that creates them (`console top`), let it remove them, and delete the rest").into()),
+        Some(
+            t!("find the application that creates them (`console top`), let it remove them, and delete the rest")
+                .into(),
+        ),
         group.record.expiry().map(|field| t!("with `{field}` they end by themselves", field)),
         Some(group.record.loss().text().to_owned()),
     ]);
@@ -262,7 +265,7 @@ fn of_open_requests(facts: &Facts<'_>, agent: &AgentFacts) -> Option<Finding> {
         "it runs {count} goroutines or tasks: blocking queries, open connections or checks have piled up",
         count = format::count(count)
     );
-    let fix = t!("find the program that keeps them (`ss -tnp`), and let it share its watches and connections");
+    let fix = t!("find the application that keeps them (`ss -tnp`), and let it share its watches and connections");
     Some(Finding::new(Advice, &agent.node, evidence, fix))
 }
 
@@ -298,10 +301,10 @@ fn read_less(operation: &str) -> &'static str {
     if operation.ends_with(BLOCKING) {
         t!("each change wakes these blocking queries: slow the writer down (`console top`), or watch less")
     } else {
-        t!("if that program polls, let it use blocking queries or a cache; if it blocks, slow the writer down")
+        t!("if that application polls, let it use blocking queries or a cache; if it blocks, slow the writer down")
     }
 }
 
 fn write_less() -> &'static str {
-    t!("let that program write less often: each write goes to the disks of all servers, and wakes all who watch it")
+    t!("let that application write less often: each write goes to the disks of all servers, and wakes all who watch it")
 }

@@ -37,15 +37,15 @@ pub(super) fn cause(kind: Kind) -> &'static str {
         Kind::ConnectionLimit => t!("it refuses connections from an address that has too many"),
         Kind::RateLimit => t!("requests exceed its rate limit"),
         Kind::Limit => t!("it has reached one of its limits"),
-        Kind::CallerRefused => t!("ACLs refuse a program again and again"),
-        Kind::RequestsFailing => t!("the requests of a program fail again and again"),
+        Kind::CallerRefused => t!("ACLs refuse an application again and again"),
+        Kind::RequestsFailing => t!("the requests of an application fail again and again"),
         Kind::WatchFailed => t!("a watch or its handler fails"),
-        Kind::DnsEmpty | Kind::EmptyLookup => t!("programs look for a name, and find no instance"),
+        Kind::DnsEmpty | Kind::EmptyLookup => t!("applications look for a name, and find no instance"),
         Kind::DnsDenied => t!("ACLs keep its DNS from answering"),
         Kind::Recursor => t!("a recursor does not answer its DNS queries"),
-        Kind::CheckFlapping => t!("a check passes and fails in turn"),
+        Kind::CheckFlapping => t!("a check is flapping"),
         Kind::ConfigurationNotApplied => t!("its configuration has changed, and is not in effect"),
-        Kind::MeshRequested => t!("a program asks it for the service mesh, which Quorate does not serve"),
+        Kind::MeshRequested => t!("an application asks it for the service mesh, which Quorate does not serve"),
         Kind::RepeatedError => t!("logged again and again"),
         Kind::InstanceRemoved => t!("an instance has gone although nobody asked for that"),
         Kind::Other => t!("it reports a condition that this version does not know"),
@@ -59,7 +59,7 @@ pub(super) fn fix(facts: &Facts<'_>, kind: Kind) -> String {
             t!("check the owner, the mode and the mount of that path, or the receiver at that address")
         }
         Kind::Descriptors => {
-            t!("raise `LimitNOFILE` in its systemd unit, or find the program that keeps so many connections")
+            t!("raise `LimitNOFILE` in its systemd unit, or find the application that keeps so many connections")
         }
         Kind::CertificateInvalid | Kind::CertificateExpiring => t!(
             "replace it by a valid one of the cluster's CA, then `{program} reload`; with `auto_encrypt`, check its agent token"
@@ -117,16 +117,16 @@ pub(super) fn fix(facts: &Facts<'_>, kind: Kind) -> String {
             "register and deregister by `/v1/agent/service` on that host, or use a node without an agent; after a restore of a snapshot, do nothing"
         ),
         Kind::ConnectionLimit => t!(
-            "find the program that keeps them (`ss -tnp`), or raise `limits.http_max_conns_per_client` (for port 8300: `limits.rpc_max_conns_per_client`) and send the agent SIGHUP, since the command `reload` needs a connection too"
+            "find the application that keeps them (`ss -tnp`), or raise `limits.http_max_conns_per_client` (for port 8300: `limits.rpc_max_conns_per_client`) and send the agent SIGHUP, since the command `reload` needs a connection too"
         ),
         Kind::RateLimit => {
-            t!("find the program that sends them, or raise `limits.rpc_rate` or `limits.request_limits`")
+            t!("find the application that sends them, or raise `limits.rpc_rate` or `limits.request_limits`")
         }
-        Kind::Limit => t!("find the program that causes this load; limits.md says what happens at each limit"),
+        Kind::Limit => t!("find the application that causes this load; limits.md says what happens at each limit"),
         Kind::CallerRefused => {
-            t!("give that program a token that exists and has the permission; `console why` tests one")
+            t!("give that application a token that exists and has the permission; `console why` tests one")
         }
-        Kind::RequestsFailing => t!("correct that program's request, or remove the cause that this error names"),
+        Kind::RequestsFailing => t!("correct that application's request, or remove the cause that this error names"),
         Kind::WatchFailed => t!("run the handler by hand as the agent's user, and check the watch's `token`"),
         Kind::DnsEmpty | Kind::EmptyLookup => {
             t!("correct the name, tag or datacenter that they ask for, or create that service, node or prepared query")
@@ -146,7 +146,7 @@ pub(super) fn fix(facts: &Facts<'_>, kind: Kind) -> String {
         }
         Kind::RepeatedError => t!("it repeats, and no rule knows its cause; `{program} monitor` there shows each line"),
         Kind::InstanceRemoved => {
-            t!("if that is not meant, see whether its program runs, and whether each instance has an ID of its own")
+            t!("if that is not meant, see whether its application runs, and whether each instance has an ID of its own")
         }
         Kind::Other => t!("a newer console explains it"),
     };

@@ -13,12 +13,12 @@ use super::losses::Loss;
 use super::{Facts, Finding, SECOND_US, joined, masked, name_shape, names};
 
 /// A series of changes counts as over after this time without another one.
-const RECENT_US: u64 = 300 * SECOND_US;
+pub(super) const RECENT_US: u64 = 300 * SECOND_US;
 /// An object counts as coming and going from this many deletions on.
-const DELETIONS_MIN: u64 = 3;
+pub(super) const DELETIONS_MIN: u64 = 3;
 /// The number of similar changes from which they count as a repetition. A deployment changes an instance once or twice,
 /// and an operator creates a few similar tokens.
-const REPEATS_MIN: u64 = 5;
+pub(super) const REPEATS_MIN: u64 = 5;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Pattern {
@@ -86,19 +86,21 @@ fn finding(facts: &Facts<'_>, pattern: Pattern, label: &str, changes: &[&Change]
     let (what, fix) = match pattern {
         Pattern::ComesAndGoes => (
             t!("it comes and goes: deleted {count} times within {time}", count, time),
-            t!("look for a program that restarts, or for two that undo each other's changes"),
+            t!("look for an application that restarts, or for two that undo each other's changes"),
         ),
         Pattern::Rewritten => (
             t!("it was changed {count} times within {time}", count, time),
-            t!("look for a value that changes with each registration, or for two programs that use one ID"),
+            t!("look for a value that changes with each registration, or for two applications that use one ID"),
         ),
         Pattern::Contested => (
             t!("several tokens have changed it within {time}", time),
-            t!("let one program own it; an agent restores its own services, unless they have `enable_tag_override`"),
+            t!(
+                "let one application own it; an agent restores its own services, unless they have `enable_tag_override`"
+            ),
         ),
         Pattern::Multiplies => (
             t!("{count} tokens of this name were created within {time}", count, time),
-            t!("let that program keep its token, or delete the old one"),
+            t!("let that application keep its token, or delete the old one"),
         ),
     };
     let fix = if matches!(pattern, Pattern::Multiplies) { Loss::Token.after(fix) } else { fix.to_owned() };

@@ -98,6 +98,6 @@ fn finding(facts: &Facts<'_>, groups: &[Vec<AtAgent<'_>>]) -> Option<Finding> {
     let token = distinct(&|miss| format!("{} {}", miss.token_description, miss.accessor_id));
     let token = (!token.is_empty()).then(|| t!("token {token}", token));
     let subjects = names(groups.iter().filter_map(|group| Some(group.first()?.1.subject.as_str())));
-    let fix = t!("if that program needs it, correct its request or its token, or provide what it asks for");
+    let fix = t!("if that application needs it, correct its request or its token, or provide what it asks for");
     Some(Finding::new(Advice, &format!("{method} {subjects}"), joined([Some(sent), age, token]), fix))
 }

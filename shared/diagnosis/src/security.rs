@@ -15,9 +15,9 @@ use super::Severity::{Advice, Critical, Warning};
 use super::losses::Loss;
 use super::{AgentFacts, ExpiringToken, Facts, Finding, joined, names};
 
-const DAY_US: u64 = 24 * 3_600 * 1_000_000;
-const CERTIFICATE_NOTICE_US: u64 = 30 * DAY_US;
-const TOKEN_NOTICE_US: u64 = 7 * DAY_US;
+pub(super) const DAY_US: u64 = 24 * 3_600 * 1_000_000;
+pub(super) const CERTIFICATE_NOTICE_US: u64 = 30 * DAY_US;
+pub(super) const TOKEN_NOTICE_US: u64 = 7 * DAY_US;
 
 pub(super) fn keyring(facts: &Facts<'_>) -> Vec<Finding> {
     let Some(keyring) = facts.survey.keyring.as_ref().filter(|keyring| keyring.installed.len() > 1) else {
@@ -165,7 +165,7 @@ pub(super) fn script_checks(facts: &Facts<'_>) -> Vec<Finding> {
 
 pub(super) fn tokenless_access(facts: &Facts<'_>) -> Vec<Finding> {
     let known = || facts.survey.agents.iter().filter_map(|agent| Some((agent, agent.tokenless.as_ref()?)));
-    let fix = t!("give those programs tokens of their own, and leave this one only node:read and service:read");
+    let fix = t!("give those applications tokens of their own, and leave this one only node:read and service:read");
     let mut found = Vec::new();
     if let Some((_, tokenless)) = known().find(|(_, it)| !it.of_anonymous.is_empty()) {
         let granted = names(tokenless.of_anonymous.iter().map(String::as_str));

@@ -39,7 +39,7 @@ const SET_CONFIG: Command = Command {
         Flag::new(
             "last-contact-threshold",
             Kind::DurationValue,
-            "Longest silence of a healthy server; never less than three heartbeats.",
+            "Longest time without contact for a healthy server; never less than three heartbeats.",
         )
         .value("200ms"),
         Flag::new("max-trailing-logs", Kind::UintValue, "Most log entries that a healthy server may be behind."),

@@ -30,7 +30,7 @@ pub(super) const KEYGEN: Command = Command {
     path: "keygen",
     synopsis: "Generates a gossip encryption key",
     arguments: "",
-    description: "  Generates a key of 32 bytes for the encryption of gossip, in the format of the\n  configuration key encrypt.",
+    description: "  Generates a key of 32 bytes for the encryption of gossip, in the format of the\n  setting encrypt.",
     flags: &[],
     target: Target::Offline,
     run: |_| Box::pin(async { keygen() }),

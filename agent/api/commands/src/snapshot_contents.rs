@@ -38,7 +38,7 @@ pub(super) const INSPECT: Command = Command {
     flags: &[
         format::FLAG,
         Flag::new("kvdepth", Kind::Int, "Levels of a key that -kvdetails groups by. The default is 2."),
-        Flag::new("kvdetails", Kind::Bool, "Also show the number and size of the keys by folder."),
+        Flag::new("kvdetails", Kind::Bool, "Also show the number and size of the keys by prefix."),
         Flag::new("kvfilter", Kind::String, "Prefix of the keys that -kvdetails shows."),
     ],
     target: Target::Offline,

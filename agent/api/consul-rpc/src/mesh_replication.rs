@@ -49,7 +49,7 @@ impl Restored {
         let (later, intentions) =
             incoming.read_at_leader(MeshRecords::Intentions, incoming.args.without_blocking()).await?;
         if later.index != meta.index {
-            return Err(MethodError::rejected("a snapshot was restored during the request: repeat it"));
+            return Err(MethodError::rejected("a snapshot was restored during the request: retry it"));
         }
         let mut entries: BTreeMap<String, Vec<Vec<u8>>> = BTreeMap::new();
         for record in records {

@@ -8,7 +8,7 @@ pub enum ConfigError {
     #[error("Invalid recursor address: {0}")]
     Recursor(RecursorError),
     /// An encrypted port is configured in a build without the feature `encrypted-dns`.
-    #[error("{key}: this build lacks encrypted DNS; remove the key, or run the program agent")]
+    #[error("{key}: this build lacks encrypted DNS; remove the setting, or run the agent binary")]
     EncryptionDisabled { key: &'static str },
 }
 

@@ -73,32 +73,32 @@ macro_rules! limits {
 limits! {
     // Holds the largest values of all connections of one address, or of all streams of one connection.
     REQUEST_BODIES = "request-bodies", Mebibytes(128), "request bodies as far as they have arrived",
-        "wait their turn, and get 429 if they stall in it";
-    QUICK_BODIES = "quick-bodies", Mebibytes(32), "turns for the rest of quick request bodies", "wait their turn";
-    SLOW_BODIES = "slow-bodies", Mebibytes(32), "turns for the rest of slow request bodies", "wait their turn";
+        "are queued, and get 429 if they stall with a permit";
+    QUICK_BODIES = "quick-bodies", Mebibytes(32), "permits for the rest of quick request bodies", "are queued";
+    SLOW_BODIES = "slow-bodies", Mebibytes(32), "permits for the rest of slow request bodies", "are queued";
     // Each takes three times its size, and other writes wait behind it in the log.
     LARGE_VALUES = "large-values", Mebibytes(16), "values over 64 KiB that are being written to the agent's datacenter",
-        "wait their turn";
-    DECODED_BODIES = "decoded-bodies", Mebibytes(128), "large JSON bodies in decoded form", "wait their turn";
-    LARGE_READS = "large-reads", CoresWithout(0), "reads of over 512 KiB at a time", "wait their turn";
-    RENDERINGS = "renderings", CoresWithout(1), "renderings of catalog lists at a time", "wait their turn";
+        "are queued";
+    DECODED_BODIES = "decoded-bodies", Mebibytes(128), "large JSON bodies in decoded form", "are queued";
+    LARGE_READS = "large-reads", CoresWithout(0), "reads of over 512 KiB at a time", "are queued";
+    RENDERINGS = "renderings", CoresWithout(1), "catalog lists that are serialised at a time", "are queued";
     // Thousands at once would delay Raft's heartbeats.
     WRITES = "writes", Count(256), "writes in progress at a server", "wait, and get 429 after 30 s";
     REGISTRATIONS = "registrations", Count(65_536), "registrations that wait for the disk", "get 429";
     // Three quarters of the `RPC_CALLS` of the 16 connections for long calls.
     BLOCKING_QUERIES = "blocking-queries", Count(49_152), "blocking queries that an agent passes on to its servers",
-        "wait their turn, at most for their `wait`";
+        "are queued, at most for their `wait`";
     DATACENTER_QUERIES = "datacenter-queries", Count(16_384),
         "blocking queries to one other datacenter, and as many for agent caches",
-        "wait their turn, at most for their `wait`";
+        "are queued, at most for their `wait`";
     DATACENTER_CALLS = "datacenter-calls", Count(1_024), "other requests in progress to one other datacenter",
-        "wait their turn";
+        "are queued";
     SUBSCRIPTIONS = "subscriptions", Count(16_384), "cached queries that an agent keeps current",
         "ask the servers for each read";
     SUBSCRIBERS = "subscribers", Count(65_536), "views at a server, and as many subscriptions of Consul's clients",
         "are refused";
     RPC_CALLS = "rpc-calls", Count(4_096), "calls in progress on one connection between agents",
-        "are refused, and repeated";
+        "are refused, and retried";
     RPC_STREAMS = "rpc-streams", Count(65_536), "streams from one address of Consul's agents", "are reset";
     // Go's server allows as many control frames that its client has not read.
     HTTP2_RESETS = "http2-resets", Count(10_000),
@@ -156,7 +156,7 @@ mod tests {
         Scope::enter_new();
         DECODED_BODIES.reached();
         let found: Vec<_> = conditions::current().into_iter().map(|it| (it.kind, it.subject, it.evidence)).collect();
-        let evidence = "128 MiB of large JSON bodies in decoded form; further ones wait their turn";
+        let evidence = "128 MiB of large JSON bodies in decoded form; further ones are queued";
         assert_eq!(found, [(Kind::Limit, "decoded-bodies".to_owned(), evidence.to_owned())]);
     }
 }

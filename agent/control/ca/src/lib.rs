@@ -59,7 +59,7 @@ async fn read_or_create<T, C: Call<Reply = Option<T>>>(
     }
     backend.perform(CreateCa).await?;
     let reply = backend.call(call, ReadOptions::default()).await?;
-    reply.try_map(|found| found.ok_or_else(|| Error::Refused("a snapshot was restored: repeat the request".to_owned())))
+    reply.try_map(|found| found.ok_or_else(|| Error::Refused("a snapshot was restored: retry the request".to_owned())))
 }
 
 /// Changes the CA's configuration, and rotates the root certificate if the new configuration calls for a different one.

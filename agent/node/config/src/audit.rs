@@ -31,7 +31,7 @@ enum SinkError {
     #[error("{field} must be {expected}")]
     Invalid { field: String, expected: &'static str },
     #[error(
-        "unknown key {0}: use type, format, path, delivery_guarantee, mode, rotate_bytes, rotate_duration and rotate_max_files"
+        "unknown option {0}: use type, format, path, delivery_guarantee, mode, rotate_bytes, rotate_duration and rotate_max_files"
     )]
     Unknown(String),
     #[error("path must name a file, as in sink \"NAME\" {{ path = \"/var/log/quorate/audit.json\" }}")]

@@ -113,7 +113,7 @@ pub const FIELDS: &[CheckField] = &[
     row("TLSSkipVerify", "tls_skip_verify", Bool(|it| &mut it.tls_skip_verify), "false", "Accepts any TLS certificate.")
         .aliases(&["tls_skip_verify"]),
     row("AliasNode", "alias_node", Text(|it| &mut it.alias_node), "(this node)",
-        "Node of alias_service; without that key, the node whose state this check copies."),
+        "Node of alias_service; without that option, the node whose state this check copies."),
     row("AliasService", "alias_service", Text(|it| &mut it.alias_service), "",
         "ID of a service whose state this check copies."),
     row("DeregisterCriticalServiceAfter", "deregister_critical_service_after",

@@ -77,7 +77,7 @@ fn file_errors(file: &BadFile) -> Vec<String> {
     // A syntax error quotes the text, which may be a secret.
     let syntax = file.syntax.iter().map(|_| format!("{name} has a syntax error, which agent validate shows"));
     let types = file.types.iter().map(|(_, text)| format!("{text} in {name}"));
-    let unknown = file.unknown.iter().map(|(key, _)| format!("{key} in {name} is an unknown key"));
+    let unknown = file.unknown.iter().map(|(key, _)| format!("{key} in {name} is an unknown option"));
     syntax.chain(types).chain(unknown).collect()
 }
 

@@ -18,7 +18,7 @@ impl Store {
         let CaCommand::Set { mut authority, index: expected } = command else { return Outcome::Done };
         let (present, old) = self.authority();
         if present != expected {
-            return Outcome::Refused("the CA was changed meanwhile: repeat the request".to_owned());
+            return Outcome::Refused("the CA was changed meanwhile: retry the request".to_owned());
         }
         if old.is_none_or(|old| old.config != authority.config) {
             authority.config.create_index = old.map_or(index, |old| old.config.create_index);

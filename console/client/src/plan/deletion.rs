@@ -185,7 +185,7 @@ async fn add_acl_dependents(client: &Client, reviews: &mut Reviews, notes: &mut 
             Some(ObjectType::Token) => {
                 add_once(
                     notes,
-                    (Mark::Unknown, t!("the cluster does not know which programs hold a token").to_owned()),
+                    (Mark::Unknown, t!("the cluster does not know which applications hold a token").to_owned()),
                 );
             }
             Some(ObjectType::AuthMethod) if !review.cautions.is_empty() => {

@@ -25,7 +25,7 @@ pub(super) const LONG_WATCH_TIME: Duration = Duration::from_millis(7_500);
 const REQUESTS_MAX: usize = 128;
 /// The endpoints that look up one name.
 const LOOKUPS: [&str; 5] = [KEYS, "/v1/health/service/", "/v1/health/checks/", "/v1/catalog/service/", "/v1/query/"];
-pub(super) const WHAT: &str = "requests of programs";
+pub(super) const WHAT: &str = "requests of applications";
 
 /// Watches the log for `time`. Returns the requests that may have been slow or found nothing, most frequent first, and
 /// the rates of those that repeat.

@@ -173,7 +173,7 @@ fn draining() -> Scenario {
     assert_eq!(sent(&scenario.press("y e s enter y")), []);
     answer_probes(&mut scenario, None);
     assert_eq!(sent(&scenario.press("y")), [("db-1", &drain())]);
-    assert_shows(&mut scenario, &["srv-1: waits for its turn"]);
+    assert_shows(&mut scenario, &["srv-1: queued"]);
     scenario
 }
 

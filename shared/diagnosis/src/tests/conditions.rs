@@ -56,7 +56,7 @@ fn check_titles(conditions: &[(&str, Kind, &str)], expected: &str) {
 fn the_row_of_a_condition_begins_with_the_words_of_the_agent() {
     let mut cluster = healthy();
     cluster.report("web-1", Kind::RequestsFailing, "GET /v1/kv").evidence = "400 Missing key name".into();
-    let expected = "400 Missing key name; the requests of a program fail again and again (GET /v1/kv)";
+    let expected = "400 Missing key name; the requests of an application fail again and again (GET /v1/kv)";
     assert_eq!(cluster.merged()[0].row_text(), expected);
 }
 

@@ -135,7 +135,7 @@ fn a_heavy_writer_is_a_warning_if_it_dominates_on_one_subject() {
 
 #[test]
 fn a_watcher_is_not_told_to_use_blocking_queries() {
-    for (operation, fix) in [("GET /v1/kv", "if that program polls"), ("GET /v1/kv?index", "each change wakes")] {
+    for (operation, fix) in [("GET /v1/kv", "if that application polls"), ("GET /v1/kv?index", "each change wakes")] {
         let rate = Rate { requests_per_second: 40.0, bytes_per_second: 0.0 };
         let row = Caller { operation: operation.into(), subject: "app/state".into(), rate, ..Caller::default() };
         check("heavy-load", |it| it.survey.top.rows = vec![row], &[(Advice, fix)]);

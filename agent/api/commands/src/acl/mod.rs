@@ -46,7 +46,7 @@ const BOOTSTRAP: Command = Command {
     arguments: "[options] [FILE]",
     description: "  Creates the first token, which may do everything, and prints it. This works\n  \
             once. If all tokens are lost, write the reset index of the error into the\n  \
-            file acl-bootstrap-reset in the data directory of the leader, and repeat the\n  \
+            file acl-bootstrap-reset in the data directory of the leader, and retry the\n  \
             command. FILE, or - for standard input, has the secret to use, a UUID.",
     flags: &[output::FORMAT],
     target: Target::Servers,

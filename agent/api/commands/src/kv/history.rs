@@ -104,7 +104,7 @@ async fn purge(call: &Call, client: &Client, name: &str) -> Result<Output, Outpu
     let request = client.put(&format!("{PURGE_PATH}{name}")).query("recurse", is_prefix);
     answer::<bool>(call.scoped_to_datacenter(request)).await?;
     let (subject, advice) =
-        if is_prefix { ("keys with the prefix", "") } else { ("key", "; for a folder, add -recurse") };
+        if is_prefix { ("keys with the prefix", "") } else { ("key", "; for a prefix, add -recurse") };
     let name = shown_prefix(name);
     // Without a history, the servers accept a purge only if the trash has the keys, which the token may not see.
     if history.total == 0 && !history.prefixes.is_empty() {
@@ -147,7 +147,7 @@ async fn list(call: &Call, client: &Client, name: &str, is_json: bool) -> Result
             None => "The trash is off too",
             Some(None) => "Recursive deletes are in the trash for a day, which only a token with acl:write may read",
             Some(Some(_)) if is_prefix => "The trash has no recursive delete of these keys",
-            Some(Some(_)) => "The trash has no such key; for a folder, add -recurse",
+            Some(Some(_)) => "The trash has no such key; for a prefix, add -recurse",
         };
         return Err(Output::failure(format!(
             "Error! The history is off for {}: {advice}\n{trash}",
@@ -157,7 +157,7 @@ async fn list(call: &Call, client: &Client, name: &str, is_json: bool) -> Result
     let output = if is_json { format::json(&history.versions)? } else { table(&history.versions) };
     let listed = call.flags.uint("offset") + history.versions.len() as u64;
     let stderr = match history.total as u64 {
-        0 if !is_prefix => "The history has no such key; for a folder, add -recurse".to_owned(),
+        0 if !is_prefix => "The history has no such key; for a prefix, add -recurse".to_owned(),
         total if total > listed => format!("{} more: continue with -offset={listed}, or raise -limit", total - listed),
         _ => String::new(),
     };

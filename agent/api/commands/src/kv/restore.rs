@@ -66,7 +66,7 @@ async fn restore(call: &Call) -> Result<Output, Output> {
     let text = match plan.total() {
         0 if *from_trash => "Nothing to restore: the deleted keys exist again\n".to_owned(),
         0 if is_prefix => "Nothing to restore: the keys are as they were then\n".to_owned(),
-        0 => "Nothing to restore: the key is as it was then; for a folder, add -recurse\n".to_owned(),
+        0 => "Nothing to restore: the key is as it was then; for a prefix, add -recurse\n".to_owned(),
         _ if is_dry_run => {
             let lines: String = changes.iter().map(|it| format!("{} {}\n", it.action, clean(&it.key))).collect();
             format!("{lines}Would restore {summary}\nTo do just this, use {point}-preview-index={preview_index}\n")

@@ -35,7 +35,7 @@ pub(super) const IMPORT: Command = Command {
     description: "  Writes the keys of an export by \"{program} kv export\".\n\n  \
             From a file or from standard input:\n\n      $ {program} kv import @filename.json\n\n      \
             $ cat filename.json | {program} kv import -",
-    flags: &[Flag::new("prefix", Kind::String, "Folder that the keys are written into.")],
+    flags: &[Flag::new("prefix", Kind::String, "Prefix under which the keys are written.")],
     target: Target::Servers,
     run: |call| Box::pin(async move { Output::from_result(import(call).await) }),
 };

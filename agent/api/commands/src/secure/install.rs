@@ -170,7 +170,7 @@ fn secure_text(issued: &Issued, existing: &Settings, config_dir: &str) -> Result
     if conflicts.is_empty() {
         return Ok(text);
     }
-    let advice = format!("delete the settings that contradict the new {SECURE_FILE} from the other files, and repeat");
+    let advice = format!("delete the settings that contradict the new {SECURE_FILE} from the other files, and retry");
     Err(refusal(&format!("{advice}\n{}", conflicts.join("\n"))))
 }
 

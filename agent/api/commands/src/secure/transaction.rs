@@ -29,7 +29,7 @@ pub(super) type Step = (PathBuf, Content);
 pub(super) enum Error {
     #[error("Error writing {}: {}; no file was changed", .0.display(), error_text(.1))]
     Undone(PathBuf, io::Error),
-    #[error("Error writing {}: {}; the old files cannot be put back either, so repeat the command", .0.display(), error_text(.1))]
+    #[error("Error writing {}: {}; the old files cannot be put back either, so retry the command", .0.display(), error_text(.1))]
     NotUndone(PathBuf, io::Error),
 }
 

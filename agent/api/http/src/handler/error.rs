@@ -141,7 +141,7 @@ pub(crate) enum Error {
     #[error("{0}")]
     CasFailed(String),
     /// The servers cannot obey `?cas=`, for this reason. Nothing changed.
-    #[error("{0}. Nothing was changed: compare the ModifyIndex yourself, and repeat the request without ?cas=")]
+    #[error("{0}. Nothing was changed: compare the ModifyIndex yourself, and retry without ?cas=")]
     CasUnsupported(String),
     #[error("{path} is not forwarded to datacenter {datacenter:?}: ask an agent there, or name no datacenter")]
     NotForwarded { path: &'static str, datacenter: String },

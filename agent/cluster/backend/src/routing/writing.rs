@@ -92,7 +92,7 @@ fn after_unknown_outcome(cause: Error, last: Result<Written, Error>) -> Result<W
         },
     };
     let text = if let Error::OutcomeUnknown(text) = cause.origin() { text.clone() } else { cause.to_string() };
-    Err(Error::OutcomeUnknown(format!("{text}, and its repetition was {reason}")))
+    Err(Error::OutcomeUnknown(format!("{text}, and its retry was {reason}")))
 }
 
 struct Writing {
@@ -181,9 +181,9 @@ mod tests {
         let unknown = |rest: &str| format!("the outcome of the write is unknown: closed{rest}");
         check(Ok((7, Outcome::Cas(false))), "7");
         check(Err(Error::RefusedForGood("no node".to_owned())), "no node");
-        check(Ok((0, Outcome::Txn(Box::new(Err(Vec::new()))))), &unknown(", and its repetition was denied"));
-        check(Err(Error::UNKNOWN_TOKEN.passed(0)), &unknown(", and its repetition was denied"));
-        check(Err(Error::Refused("full".to_owned()).passed(1)), &unknown(", and its repetition was refused: full"));
+        check(Ok((0, Outcome::Txn(Box::new(Err(Vec::new()))))), &unknown(", and its retry was denied"));
+        check(Err(Error::UNKNOWN_TOKEN.passed(0)), &unknown(", and its retry was denied"));
+        check(Err(Error::Refused("full".to_owned()).passed(1)), &unknown(", and its retry was refused: full"));
         for safe_to_retry in [Error::NoLeader, Error::NoServers, Error::RateExceeded, Error::WriteIdRefused] {
             check(Err(safe_to_retry), &unknown(""));
         }

@@ -144,7 +144,7 @@ impl LocalServer {
                 metrics::counter!("quorate.raft.fell_behind").increment(1);
                 tracing::warn!(
                     target: "agent.server", ?age,
-                    "this server's state trails the leader's, which answers in its place: if that lasts, check this \
+                    "this server's state lags the leader's, which answers in its place: if that lasts, check this \
                      server's disk and network"
                 );
             } else if staleness == Staleness::Current && std::mem::take(&mut has_warned) {

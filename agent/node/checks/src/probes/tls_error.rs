@@ -17,7 +17,7 @@ pub(super) enum TlsError {
     #[error("{0}")]
     Handshake(Failure),
     #[cfg(not(feature = "legacy-tls"))]
-    #[error("{0}; this program is built without TLS 1.0, TLS 1.1 and the cipher suites of that time")]
+    #[error("{0}; this binary is built without TLS 1.0, TLS 1.1 and the cipher suites of that time")]
     LegacyDisabled(Failure),
     #[cfg(feature = "legacy-tls")]
     #[error("set up the client: {0}")]

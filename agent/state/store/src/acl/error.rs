@@ -99,7 +99,7 @@ pub(super) enum AclError {
     TokenLocality,
     #[error("the AuthMethod field of an Binding Rule is immutable")]
     ChangeMethodOfRule,
-    #[error("the auth method {0:?} was changed meanwhile: repeat the request")]
+    #[error("the auth method {0:?} was changed meanwhile: retry the request")]
     MethodChanged(String),
     #[error("the auth method {0:?} has {LOGIN_TOKENS_MAX} tokens: delete unused ones, and set its MaxTokenTTL")]
     TooManyLogins(String),
@@ -144,6 +144,6 @@ pub(super) enum AclError {
     /// A bootstrap before the new leader has created the management policy. The text is that of Consul 1.8.7.
     #[error("The ACL system is currently in legacy mode.")]
     BootstrapTooEarly,
-    #[error("the ID of the new token is in use: repeat the request")]
+    #[error("the ID of the new token is in use: retry the request")]
     UsedBootstrapId,
 }

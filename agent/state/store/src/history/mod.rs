@@ -126,11 +126,11 @@ pub enum HistoryError {
     #[error("the history is not enabled for {0:?}: `kv history -status` lists the prefixes that have one")]
     NothingToDisable(String),
     #[error(
-        "nothing was purged: the history is not enabled for {0:?}, and the trash lacks it; for a folder, add -recurse"
+        "nothing was purged: the history is not enabled for {0:?}, and the trash lacks it; for a prefix, add -recurse"
     )]
     NothingToPurge(String),
     #[error(
-        "the trash has no recursive delete of {0:?}: for a folder, add -recurse; to restore from the history, give either -index or -at"
+        "the trash has no recursive delete of {0:?}: for a prefix, add -recurse; to restore from the history, give either -index or -at"
     )]
     NotInTrash(String),
     #[error("the recursive delete at index {0} was larger than the trash, so its keys were not kept: open a backup")]

@@ -22,7 +22,7 @@ impl DialogView<'_> {
         }
         let last = |operation: &&Operation| {
             if operation.queued.is_some() {
-                return Some(self.marked(Mark::Quiet, &t!("{node}: waits for its turn", node = operation.subject)));
+                return Some(self.marked(Mark::Quiet, &t!("{node}: queued", node = operation.subject)));
             }
             let step = operation.last()?;
             Some(self.marked(step.mark, &format!("{}: {}", operation.subject, step.translated())))

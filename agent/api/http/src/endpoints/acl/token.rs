@@ -143,7 +143,7 @@ pub(crate) async fn tokens(request: ApiRequest) -> Result<Response, ErrorRespons
 /// Creates a token with everything that another one has, except the IDs.
 async fn clone(request: &mut ApiRequest, accessor: &str) -> Result<Response, ErrorResponse> {
     if request.params.has("cas") {
-        return Err(Error::BadRequest("a clone changes no token: repeat the request without ?cas=".to_owned()).into());
+        return Err(Error::BadRequest("a clone changes no token: retry without ?cas=".to_owned()).into());
     }
     let Token { description, .. } = read_body(request, "Token", &TOKEN).await?;
     require_write(request).await?;

@@ -25,7 +25,7 @@ pub(super) async fn page(request: PageRequest, kind: Kind, item: Item) -> PageRe
     let draw = move |scene: &Scene<'_>| {
         let page = address(scene.links, kind, item.id, "");
         let effect = match kind {
-            Kind::Token => t!("Programs that use this token lose their access at once."),
+            Kind::Token => t!("Applications that use this token lose their access at once."),
             Kind::Policy | Kind::Role => t!("Tokens that have it lose these permissions at once."),
         };
         let effects = html! { p { (marked(Mark::Warning, effect)) } (guard.draw()) };

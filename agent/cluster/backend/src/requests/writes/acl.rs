@@ -154,7 +154,7 @@ impl Change for AclCommand {
             | Self::Adopt(_)
             | Self::Replicate(_)
             | Self::BeyondEarlierLimits(_) => {
-                return Err(unsupported("this change of access control"));
+                return Err(unsupported("this ACL change"));
             }
         };
         Ok(MethodCall::new(method, out))

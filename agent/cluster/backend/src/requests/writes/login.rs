@@ -69,7 +69,7 @@ impl Change for LoginCommand {
             Self::DeleteRule { id } => (DELETE_RULE, out.field("BindingRuleID", &id.to_string())),
             Self::Logout { .. } => (LOGOUT, out),
             Self::CreateToken { .. } | Self::DeleteMethodInSecondary { .. } => {
-                return Err(unsupported("this change of access control"));
+                return Err(unsupported("this ACL change"));
             }
         };
         Ok(MethodCall::new(method, out))
