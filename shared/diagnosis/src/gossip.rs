@@ -19,7 +19,7 @@ use super::losses::Loss;
 use super::{AgentFacts, Culprit, FINDINGS_MAX, Facts, Finding, MemberReport, joined, names, per_finding, remedies};
 
 /// The local health score from which on an agent is named. A single lost member raises it by 1 or 2 for a moment.
-const HEALTH_SCORE_MIN: u64 = 4;
+pub(super) const HEALTH_SCORE_MIN: u64 = 4;
 
 /// The members that are alive or suspect.
 fn running<'a>(facts: &'a Facts<'_>) -> impl Iterator<Item = &'a MemberState> {

@@ -10,14 +10,14 @@ use super::Severity::{Advice, Critical, Warning};
 use super::{AgentFacts, Disk, Facts, Finding, remedies};
 
 /// The mean duration from which syncs count as slow: half of autopilot's limit for the contact with a server.
-const SLOW_SYNC_MS: f64 = 100.0;
-const DISK_PERCENT_MAX: f64 = 90.0;
+pub(super) const SLOW_SYNC_MS: f64 = 100.0;
+pub(super) const DISK_PERCENT_MAX: f64 = 90.0;
 /// A disk with this much free space is not nearly full, whatever share of it is used: logs and snapshots still fit.
-const DISK_BYTES_ENOUGH: u64 = 20 << 30;
+pub(super) const DISK_BYTES_ENOUGH: u64 = 20 << 30;
 /// A server's nearly full disk is urgent below this free space, which holds only a few segments of the Raft log.
-const DISK_BYTES_MIN: u64 = 256 << 20;
+pub(super) const DISK_BYTES_MIN: u64 = 256 << 20;
 /// The difference between clocks from which it is reported. It is coarse because `Date` headers have whole seconds.
-const CLOCK_SKEW_MS: i64 = 3_000;
+pub(super) const CLOCK_SKEW_MS: i64 = 3_000;
 
 pub(super) fn slow_disk(facts: &Facts<'_>) -> Vec<Finding> {
     let measured = facts.survey.agents.iter().filter_map(|agent| {

@@ -1,7 +1,7 @@
 //! The rules that find problems in a cluster, for `console doctor` and the "Needs attention" lists.
 //!
 //! A rule is a pure function of [`Facts`], and a [`Rule`]. A front end fills in the facts that it has; a rule
-//! finds nothing in facts that are missing. Each rule has an entry in `troubleshooting.md`.
+//! finds nothing in facts that are missing. Each rule has a row in `findings.md`.
 //!
 //! Each condition of an agent becomes a finding in `conditions`. `log` derives conditions for agents that keep none.
 

@@ -22,9 +22,9 @@ const SAMPLE_MAX: usize = 400;
 const SUBJECT_MAX: usize = 80;
 /// The number of identical lines from which they count as a loop. A check is synced up to four times in the life of its
 /// instance, and less often within a survey.
-const LOOP_MIN: u64 = 5;
-const QUICK_LOOP_MIN: u64 = 3;
-const QUICK_LOOP_SECONDS: u64 = 12;
+pub(super) const LOOP_MIN: u64 = 5;
+pub(super) const QUICK_LOOP_MIN: u64 = 3;
+pub(super) const QUICK_LOOP_SECONDS: u64 = 12;
 /// Anti-entropy tries again within this time.
 const SYNC_RETRY_US: u64 = 35 * SECOND_US;
 /// A client asks for its certificate again within this time.

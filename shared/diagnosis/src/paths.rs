@@ -18,7 +18,7 @@ const LABEL_MAX: usize = 63;
 /// Consul's limit for round trips within a datacenter.
 pub const ROUND_TRIP_MS_MAX: u64 = 100;
 /// An agent counts as overloaded if most of its probes take this long: some then time out although the path is open.
-const OVERLOAD_MS: u64 = 500;
+pub(super) const OVERLOAD_MS: u64 = 500;
 
 /// The answers of an agent's DNS, compared with the catalog.
 #[derive(Clone, Debug, Default)]

@@ -17,10 +17,10 @@ use super::{AgentFacts, Facts, Finding, joined, names};
 pub(super) const CLUSTER: &str = "cluster";
 const HOUR_US: u64 = 3_600_000_000;
 /// Elections count as frequent from this many lost leaders within an hour.
-const LOSSES_MIN: usize = 3;
+pub(super) const LOSSES_MIN: usize = 3;
 /// Elections also count as frequent from this many within an hour, transfers included. A rolling restart needs one or
 /// two transfers.
-const ELECTIONS_MIN: usize = 6;
+pub(super) const ELECTIONS_MIN: usize = 6;
 
 /// Whether no server has a Raft configuration yet. `/v1/status` tells this without a token, which nobody has at that
 /// time.

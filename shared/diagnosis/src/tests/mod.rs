@@ -4,6 +4,7 @@ mod conditions;
 mod faults;
 mod general;
 mod losses;
+mod manual;
 mod recent_past;
 
 use std::collections::BTreeMap;
@@ -239,14 +240,6 @@ fn check(id: &str, plant: impl FnOnce(&mut Cluster), expected: &[(Severity, &str
 #[test]
 fn a_healthy_cluster_has_no_finding() {
     assert_eq!(diagnose(&healthy().facts()), []);
-}
-
-#[test]
-fn every_rule_has_an_entry_in_the_manual() {
-    let manual = include_str!("../../../../assets/docs/troubleshooting.md");
-    let missing: Vec<&str> =
-        Rule::ALL.iter().map(|rule| rule.id()).filter(|id| !manual.contains(&format!("| `{id}` |"))).collect();
-    assert_eq!(missing, [""; 0]);
 }
 
 #[test]
