@@ -26,7 +26,6 @@ from .procedure import (
 )
 
 ANOTHER_DISK = "backups#on-another-disk"
-AUTOPILOT = "operations#what-autopilot-does"
 DOWNGRADE_ALL = "upgrades#downgrade-a-cluster"
 DOWNGRADE_ONE = "upgrades#downgrade-one-server"
 FROM_OUTSIDE = "backups#from-outside"
@@ -224,7 +223,7 @@ def start_cluster(reader: Reader) -> None:
     expect(reader.cluster.raft_voters(CLIENT) == set(SERVERS), "the cluster lacks a voter")
 
 
-@procedure(INSPECT, AUTOPILOT, METRICS, restarts_client=True)
+@procedure(INSPECT, METRICS, restarts_client=True)
 def inspect_and_send_metrics(reader: Reader) -> None:
     form(reader)
     reader.cluster.settle()
@@ -233,7 +232,6 @@ def inspect_and_send_metrics(reader: Reader) -> None:
     reader.quote(INSPECT, "agent members")
     reader.quote(INSPECT, "console status")
     reader.quote(INSPECT, "console impact", code=3)
-    reader.quote(AUTOPILOT, "agent ")
     reader.follow(METRICS)
     restart_in_turn(reader)
     reader.cluster.spawn("statsd", "n1", ["python3", "-c", STATSD])

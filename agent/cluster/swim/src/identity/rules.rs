@@ -1,4 +1,4 @@
-//! The three rules by which an agent chooses its cluster, as one function. `assets/docs/identity.md` has them in words.
+//! The three rules by which an agent chooses its cluster, as one function. `assets/docs/failures.md` has them in words.
 
 use std::time::Duration;
 
