@@ -121,10 +121,10 @@ class Judging(unittest.TestCase):
         ours = record(changed, None, exits=[Exit("s1", 1, "give it -node-id=1")])
         self.assertEqual(verdicts(ours, record(changed)), ["data stays with its node ID"])
 
-    def test_compat_gives_each_reason(self) -> None:
-        compat = (pages.DOCS / "compat.md").read_text()
+    def test_manual_gives_each_reason(self) -> None:
+        manual = "".join((pages.DOCS / page).read_text() for page in ("compat.md", "failures.md"))
         for reason in REASONS:
-            self.assertTrue(reason.compat in compat, reason.compat)
+            self.assertTrue(reason.compat in manual, reason.compat)
 
 
 class Hiccups(unittest.TestCase):

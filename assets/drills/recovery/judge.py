@@ -77,7 +77,7 @@ class Reason:
     name: str
     kind: str
     applies: Callable[[Steps, Finding], bool]
-    # A text from the entry of compat.md that documents the refusal.
+    # A text from the entry of compat.md or failures.md that documents the refusal.
     compat: str
     advice: str
 
@@ -162,28 +162,28 @@ REASONS = [
         "a client stays with a cluster that answers",
         "slow",
         has_former_server_running,
-        "New servers join a client while its old servers answer",
+        "While one of its servers answers, a join by other servers fails",
         r"stop all servers of the old one",
     ),
     Reason(
         "a client waits a minute",
         "slow",
         has_waited_for_more_servers,
-        "it meets a smaller cluster that was restored from a snapshot",
+        "restored a snapshot on fewer servers",
         r"waits a minute for its own servers",
     ),
     Reason(
         "a client waits for its former hosts",
         "slow",
         has_waited_for_former_hosts,
-        "it meets as many empty servers on other hosts",
+        "started as many empty servers at other join addresses",
         r"waits a minute for its own servers",
     ),
     Reason(
         "a client needs a join",
         "slow",
         was_reinstalled_smaller,
-        "it meets a smaller cluster that began empty",
+        "started fewer empty servers",
         r"does not follow a smaller cluster that began empty",
     ),
     Reason(
