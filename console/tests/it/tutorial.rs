@@ -2,18 +2,18 @@
 //!
 //! In a `console` block, `$ ` begins a command, `> ` continues it, and other lines are its whole output; `…` stands for
 //! any text within a line. After the command `console` they are parts of its screen, as are the lines of a `text`
-//! block, and `<kbd>` presses a key.
+//! block, and `<kbd>` presses a key. Each command runs once, as when pasted, so a page has to wait for the cluster.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::time::{Duration, Instant};
 
-use crate::pseudo_terminal::{Console, Launch, PATIENCE};
+use crate::pseudo_terminal::{Console, Launch};
 
 const TUTORIAL: &str = include_str!("../../../assets/docs/tutorial.md");
 const PROGRAMS: &str = include_str!("../../../assets/docs/programs.md");
 const README: &str = include_str!("../../../README.md");
-const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+/// The start of a line of progress, which `console wait` prints only if the cluster is slow.
+const PROGRESS: &str = "console: after ";
 
 /// Runs the file `command` for each line that is typed. All processes in the namespaces end with the terminal.
 const SHELL: &str = r#"
@@ -66,7 +66,7 @@ fn matches(pattern: &str, line: &str) -> bool {
 
 /// Whether the output has the expected lines and no others, in any order: DNS and Raft list theirs at random.
 fn is_expected(expected: &[&str], output: &str) -> bool {
-    let mut lines: Vec<_> = output.trim_end().lines().collect();
+    let mut lines: Vec<_> = output.trim_end().lines().filter(|line| !line.starts_with(PROGRESS)).collect();
     let mut take = |pattern: &&str| lines.iter().position(|line| matches(pattern, line)).map(|at| lines.remove(at));
     expected.iter().all(|pattern| take(pattern).is_some()) && lines.is_empty()
 }
@@ -95,19 +95,11 @@ impl Shell<'_> {
         ending(&self.terminal.contents()).expect("it was shown")
     }
 
-    /// Repeats a command until it succeeds with this output, as a reader does who is quicker than the cluster.
-    #[expect(clippy::disallowed_methods, reason = "a test has to stop waiting")]
+    /// Runs a command, which must succeed with this output.
     fn run(&mut self, command: &str, expected: &[&str]) {
-        let deadline = Instant::now() + PATIENCE;
-        loop {
-            self.start(command);
-            let (output, has_succeeded) = self.finish();
-            if has_succeeded && is_expected(expected, &output) {
-                return;
-            }
-            assert!(Instant::now() < deadline, "$ {command}\n{}\nexpected: {expected:#?}", self.terminal.contents());
-            std::thread::sleep(RETRY_INTERVAL);
-        }
+        self.start(command);
+        let (output, has_succeeded) = self.finish();
+        assert!(has_succeeded && is_expected(expected, &output), "$ {command}\n{output}\nexpected: {expected:#?}");
     }
 
     fn see(&self, part: &str) {
@@ -177,7 +169,7 @@ fn page_is_read_as_commands_keys_and_screens() {
 
 #[test]
 fn other_output_than_the_page_shows_is_not_accepted() {
-    assert!(is_expected(&["a  1", "b … 2"], "b x y 2\na 1\n"));
+    assert!(is_expected(&["a  1", "b … 2"], "console: after 1.0s: no leader\nb x y 2\na 1\n"));
     for output in ["a 1", "a 1\nb x 3", "a 12\nb x 2", "a 1\nb x 2\nc"] {
         assert!(!is_expected(&["a  1", "b … 2"], output), "{output}");
     }
