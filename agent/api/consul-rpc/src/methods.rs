@@ -277,7 +277,7 @@ pub(super) async fn coordinates(context: &Context, incoming: Incoming, node: Opt
     let token = incoming.backend.authorizer().await?;
     let token = ReadFilter::new(&token);
     entries.retain(|entry| token.reads(Resource::Node, &entry.node));
-    let known_leader = !context.backend.status().leader.is_empty();
+    let known_leader = coordinates.known_leader;
     Ok(Meta { known_leader, is_filtered: token.is_filtered(), ..Meta::at(index) }.with("Coordinates", &entries))
 }
 

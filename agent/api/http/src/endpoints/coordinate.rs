@@ -1,9 +1,6 @@
 //! `/v1/coordinate/…` and `?near=`: network coordinates of nodes, and sorting by distance.
 
-use std::time::Duration;
-
-use agent_backend::calls::coordinate::ListCoordinates;
-use agent_backend::{Consistency, ReadOptions, distances_among};
+use agent_backend::{ReadOptions, distances_among};
 use agent_gossip::{Distances, is_valid_coordinate};
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -14,10 +11,6 @@ use shared_go::unmarshal::{Decoding, Fields, GoType, Struct, TEXT, field};
 use crate::handler::error::{Error, ErrorResponse};
 use crate::handler::request::{ApiRequest, ReadParams};
 use crate::handler::response::{self, QueryMeta};
-
-/// How long a client waits for a server to say whether there is a leader. The coordinates come from the client's own
-/// gossip, so a server that hangs must not delay them for long.
-const LEADER_TIME_MAX: Duration = Duration::from_millis(250);
 
 fn check_coordinates_enabled(request: &ApiRequest) -> Result<(), Error> {
     if request.context.discovery.coordinates { Ok(()) } else { Err(Error::CoordinatesDisabled) }
@@ -31,7 +24,7 @@ async fn entries(
     params: ReadParams,
 ) -> Result<(QueryMeta, Vec<CoordinateEntry>, bool), Error> {
     if request.backend.is_remote() {
-        let reading = request.stop.run_until_cancelled(request.backend.call(ListCoordinates, params.to_options()));
+        let reading = request.stop.run_until_cancelled(request.backend.read_coordinates(node, params.to_options()));
         let reply = reading.await.ok_or(Error::ShuttingDown)??;
         return Ok((QueryMeta::of_gossip(reply.index, reply.known_leader), reply.answer, reply.is_filtered));
     }
@@ -41,10 +34,8 @@ async fn entries(
         Some(coordinates) => coordinates,
         None => request.backend.node_coordinates(lan, node, ReadOptions::STALE).await,
     };
-    let within = request.backend.widen(LEADER_TIME_MAX);
-    let peers = tokio::time::timeout(within, request.backend.raft_peers(Consistency::Stale)).await;
-    let has_leader = coordinates.is_complete && matches!(peers, Ok(Ok(raft)) if !raft.leader.is_empty());
-    Ok((QueryMeta::of_gossip(coordinates.index(), has_leader), coordinates.entries, coordinates.is_filtered))
+    let meta = QueryMeta::of_gossip(coordinates.index(), coordinates.known_leader);
+    Ok((meta, coordinates.entries, coordinates.is_filtered))
 }
 
 /// Whether `?segment=` names another segment than the only one, whose name is empty.

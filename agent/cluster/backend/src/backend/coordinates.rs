@@ -15,7 +15,7 @@ use shared_events::MemberStatus;
 use tokio::time::timeout;
 
 use crate::backend::Backend;
-use crate::requests::calls::coordinate::ListCoordinates;
+use crate::requests::calls::coordinate::{ListCoordinates, NodeCoordinate};
 use crate::requests::{Error, ReadOptions, Reply};
 
 /// How long a client waits for the stored coordinates. Those of members are of use without any server.
@@ -25,8 +25,8 @@ const STORED_TIME_MAX: Duration = Duration::from_secs(2);
 pub struct NodeCoordinates {
     /// The coordinates, by the name of their node.
     pub entries: Vec<CoordinateEntry>,
-    /// Whether a server has answered. Otherwise the external nodes are missing.
-    pub is_complete: bool,
+    /// Whether a server has answered, and knows a leader. Without an answer the external nodes are missing.
+    pub known_leader: bool,
     /// Whether the server's ACLs have left out a node.
     pub is_filtered: bool,
     gossip_index: u64,
@@ -58,7 +58,7 @@ impl Backend {
             let wait = self.options().wait(options.wait);
             let stored_change = async {
                 let options = ReadOptions { min_index: stored_index, wait, ..ReadOptions::STALE };
-                if self.call(ListCoordinates, options).await.is_err() {
+                if self.read_coordinates(node, options).await.is_err() {
                     pending::<()>().await;
                 }
             };
@@ -102,7 +102,7 @@ impl Backend {
 
     async fn current_coordinates(&self, lan: &Gossip, node: Option<&str>) -> NodeCoordinates {
         let stored = self.stored_coordinates(node).await;
-        let is_complete = stored.is_ok();
+        let known_leader = stored.as_ref().is_ok_and(|reply| reply.known_leader);
         let stored = stored.unwrap_or_else(|_| Reply::without_index(Vec::new()));
         let pool = lan.coordinates().await;
         let (of_left, of_present) = by_presence(lan, pool.members);
@@ -114,24 +114,40 @@ impl Backend {
             .collect();
         NodeCoordinates {
             entries: all.into_values().collect(),
-            is_complete,
+            known_leader,
             is_filtered: stored.is_filtered,
             gossip_index: pool.index,
             stored_index: stored.index.max(1),
         }
     }
 
-    /// Reads the coordinates that the servers store. On a server, ACLs hide none of them, and `node` selects one.
+    /// Reads the coordinates that the servers store. On a server, ACLs hide none of them.
     pub async fn stored_coordinates(&self, node: Option<&str>) -> Result<Reply<Vec<CoordinateEntry>>, Error> {
         if let Some(server) = self.local_server() {
             let store = server.store();
             let index = store.index_of(&Topic::Coordinates);
             let entries =
                 node.map_or_else(|| store.coordinates(), |node| Vec::from_iter(store.coordinate(node).cloned()));
-            return Ok(Reply { index, ..Reply::without_index(entries) });
+            return Ok(Reply { index, known_leader: server.contact().0, ..Reply::without_index(entries) });
         }
-        let reply = timeout(self.widen(STORED_TIME_MAX), self.call(ListCoordinates, ReadOptions::STALE)).await;
+        let reply = timeout(self.widen(STORED_TIME_MAX), self.read_coordinates(node, ReadOptions::STALE)).await;
         reply.unwrap_or_else(|_| Err(Error::Unreachable("no server has sent the coordinates in time".to_owned())))
+    }
+
+    /// Asks the servers for their coordinates. With `node`, those of other nodes may be missing.
+    pub async fn read_coordinates(
+        &self,
+        node: Option<&str>,
+        options: ReadOptions,
+    ) -> Result<Reply<Vec<CoordinateEntry>>, Error> {
+        if let Some(node) = node {
+            match self.call(NodeCoordinate { node: node.to_owned() }, options).await {
+                // A server of 0.7.0 refuses the call.
+                Err(error) if matches!(error.origin(), Error::Refused(_)) => {}
+                reply => return reply,
+            }
+        }
+        self.call(ListCoordinates, options).await
     }
 }
 

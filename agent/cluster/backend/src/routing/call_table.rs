@@ -86,6 +86,7 @@ calls! {
     catalog::MatchingServices,
     catalog::MatchingNodes,
     coordinate::ListCoordinates,
+    coordinate::NodeCoordinate,
     health::NodeChecks,
     health::ServiceChecks,
     health::ChecksInState,

@@ -32,7 +32,7 @@ use crate::requests::calls::catalog::MatchingNodes;
 use crate::requests::calls::catalog::{
     AtAddress, CatalogNode, ListNodes, ListServices, MatchingServices, NodeDump, NodeInfo, ServiceNodes,
 };
-use crate::requests::calls::coordinate::ListCoordinates;
+use crate::requests::calls::coordinate::{ListCoordinates, NodeCoordinate};
 use crate::requests::calls::health::{ChecksInState, ConnectHealth, NodeChecks, ServiceChecks, ServiceHealth};
 use crate::requests::calls::kv::{KvGet, KvKeys, KvList};
 use crate::requests::calls::login::{MethodList, MethodRead, RuleList, RuleRead};
@@ -124,7 +124,7 @@ macro_rules! for_each_call {
             MatchingServices { node_meta: zone("y"), filter: text("t in ServiceTags") },
             CatalogNode { node: text("N") }, NodeInfo { node: text("N") }, NodeDump,
             ServiceNodes { service: text("Web"), tag: Some(text("t")), node_meta: zone("y") },
-            AtAddress { address: [10, 0, 0, 1].into() }, ListCoordinates,
+            AtAddress { address: [10, 0, 0, 1].into() }, ListCoordinates, NodeCoordinate { node: text("N") },
             NodeChecks { node: text("N") },
             ServiceChecks { service: text("Web"), node_meta: NodeMeta::new() },
             ServiceChecks { service: text("Web"), node_meta: zone("y") },

@@ -1,4 +1,4 @@
-//! The read of the network coordinates that the servers store.
+//! The reads of the network coordinates that the servers store.
 
 use agent_rpc::msgpack::StructWriter;
 use agent_store::{Store, Topic};
@@ -44,5 +44,42 @@ impl ConsulMethod for ListCoordinates {
 
     fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
         reply::field(body, "Coordinates")
+    }
+}
+
+/// The entry of [`ListCoordinates`] for one node, if there is one.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct NodeCoordinate {
+    pub node: String,
+}
+
+impl Read for NodeCoordinate {
+    type Reply = Vec<CoordinateEntry>;
+    const METHOD: &'static str = "Coordinate.Node";
+
+    fn permission(&self) -> Permission<'_> {
+        ListCoordinates.permission()
+    }
+
+    fn topic(&self) -> Topic {
+        Topic::Coordinates
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        Vec::from_iter(store.coordinate(&self.node).cloned())
+    }
+
+    fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
+        Ok(retained(self.run(store), |entry| reads_node(token, &entry.node)))
+    }
+}
+
+impl ConsulMethod for NodeCoordinate {
+    fn arguments(&self, out: StructWriter) -> StructWriter {
+        out.field("Node", &self.node)
+    }
+
+    fn decode(&self, body: &[u8], datacenter: &str) -> Result<Reply<Self::Reply>, ReplyError> {
+        ListCoordinates.decode(body, datacenter)
     }
 }
