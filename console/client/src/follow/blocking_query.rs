@@ -41,8 +41,6 @@ pub(crate) struct BlockingQuery {
     watch: Watch,
     refresh: Receiver<u64>,
     pub(crate) is_offered: bool,
-    /// Whether the last request has succeeded.
-    pub(crate) is_answered: bool,
     /// The shortest pause between a response and the next request.
     pause_min: Duration,
     pause_max: Duration,
@@ -67,7 +65,6 @@ impl BlockingQuery {
             watch: Watch::new(WAIT),
             refresh: session.refresh_signal(),
             is_offered: true,
-            is_answered: false,
             pause_min: Duration::ZERO,
             pause_max: PAUSE_MAX,
             refusal: Refusal::Error,
@@ -128,13 +125,23 @@ impl BlockingQuery {
         request: Request<'a>,
         decode: Decoder<'a>,
     ) -> BoxFuture<'a, Result<(), ConnectionError>> {
+        self.poll_then(session, request, decode, std::future::ready(Ok(())).boxed())
+    }
+
+    /// Also awaits `on_answer` after a successful request, before the pause.
+    pub(crate) fn poll_then<'a>(
+        &'a mut self,
+        session: &'a AgentSession,
+        request: Request<'a>,
+        decode: Decoder<'a>,
+        on_answer: BoxFuture<'a, Result<(), ConnectionError>>,
+    ) -> BoxFuture<'a, Result<(), ConnectionError>> {
         async move {
             if !self.is_offered {
                 // The agent lacks the endpoint. Only a new connection can reach another version of it, so this poll
                 // never retries.
                 return std::future::pending().await;
             }
-            self.is_answered = false;
             let outcome = tokio::select! {
                 outcome = send(session, &mut self.watch, request, self.refusal, decode) => outcome,
                 () = sleep_or_refresh(Duration::MAX, &mut self.refresh) => {
@@ -144,7 +151,7 @@ impl BlockingQuery {
             };
             let outcome = match outcome {
                 Ok(reading) => {
-                    self.is_answered = true;
+                    on_answer.await?;
                     self.timer.set_period((reading * PAUSE_FACTOR).clamp(self.pause_min, self.pause_max));
                     Ok(())
                 }

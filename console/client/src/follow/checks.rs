@@ -7,11 +7,12 @@ use std::time::Duration;
 use console_ui::messages::connection::{AgentKind, ConnectionError};
 use console_ui::messages::polled::{CheckRow, Polled};
 use console_ui::messages::{CatalogPurpose, Source};
+use futures_util::FutureExt;
 use shared_api::changes::ChecksByNode;
 use tokio::time::Instant;
 
 use super::agent_session::AgentSession;
-use super::blocking_query::BlockingQuery;
+use super::blocking_query::{BlockingQuery, decoder};
 use super::health_changes::HealthCursor;
 
 /// The shortest pause between two answers of changed checks, so that a screen is not redrawn for each of many changes.
@@ -38,30 +39,28 @@ async fn follow_checks(session: &AgentSession, kind: AgentKind) -> Result<Infall
     let mut whole_at = Instant::now();
     let mut is_first = true;
     loop {
-        let is_answered = if is_recorded {
-            whole.poll(session, session.get("/v1/health/state/any"), Polled::Checks).await?;
-            whole.is_answered
+        let (query, path, decode) = if is_recorded {
+            (&mut whole, "/v1/health/state/any", decoder(Polled::Checks))
         } else if changes.is_missing || !by_node.is_offered {
-            whole.poll::<Vec<CheckRow>>(session, session.get("/v1/health/state/any"), Polled::check_rows).await?;
-            whole.is_answered
+            (&mut whole, "/v1/health/state/any", decoder::<Vec<CheckRow>>(Polled::check_rows))
         } else {
             if whole_at.elapsed() >= WHOLE_PERIOD {
                 by_node.reset();
                 whole_at = Instant::now();
             }
-            by_node.poll(session, session.get("/v1/changes/checks-by-node"), to_polled).await?;
-            by_node.is_answered
+            (&mut by_node, "/v1/changes/checks-by-node", decoder(to_polled))
         };
-        if !is_answered {
-            continue;
-        }
-        if is_first && kind == AgentKind::Quorate {
-            report_ages(session).await?;
-        }
-        if !is_recorded && (is_first || !changes.is_missing) {
-            changes.report(session).await?;
-        }
-        is_first = false;
+        let report_past = async {
+            if is_first && kind == AgentKind::Quorate {
+                report_ages(session).await?;
+            }
+            if !is_recorded && (is_first || !changes.is_missing) {
+                changes.report(session).await?;
+            }
+            is_first = false;
+            Ok(())
+        };
+        query.poll_then(session, session.get(path), decode, report_past.boxed()).await?;
     }
 }
 
