@@ -207,7 +207,7 @@ impl<'a> Comparison<'a> {
         tally.changed += diff.changed;
         tally.different += diff.differences.len() as u64;
         for (difference, _) in diff.differences.iter().zip(unreported) {
-            let fix = "correct the record if compat.md or http-api.md explains this; otherwise report it as a bug";
+            let fix = "correct the record if compat.md explains this; otherwise report it as a bug";
             outcome.add([Finding::new(Level::Blocker, "difference", &query.to_string(), difference, fix)]);
         }
         for field in &diff.unknown_fields {
