@@ -18,7 +18,7 @@ from bench.agents import now, proc_number
 from lab import programs
 
 HERE = Path(__file__).resolve().parent
-PAGES = (HERE.parent / "docs/performance.md", HERE / "results.md")
+PAGE = HERE.parent / "docs/performance.md"
 RUN_LIMIT_S = 40 * 60
 BENCH_LIMIT_S = 12 * 60
 STOP_LIMIT_S = 10
@@ -76,13 +76,11 @@ def main() -> int:
         for marker, table in tables.render(medians, nodes).items()
         if measured & set(chosen.get(marker, ()))
     }
-    for page in PAGES:
-        text = page.read_text()
-        own = {marker: blocks.pop(marker) for marker in list(blocks) if f"<!-- begin {marker} -->\n" in text}
-        page.write_text(tables.fill(text, own))
-        print(f"Wrote these tables of {page}: {', '.join(own) or 'none'}.")
-    if blocks:
-        sys.exit(f"no page has `<!-- begin NAME -->` for {', '.join(blocks)}: put it where the table belongs")
+    text = PAGE.read_text()
+    if missing := [marker for marker in blocks if f"<!-- begin {marker} -->\n" not in text]:
+        sys.exit(f"{PAGE} lacks `<!-- begin NAME -->` for {', '.join(missing)}: put it where the table belongs")
+    PAGE.write_text(tables.fill(text, blocks))
+    print(f"Wrote these tables of {PAGE}: {', '.join(blocks) or 'none'}.")
     if unfinished:
         print(f"Failed or out of time: {', '.join(unfinished)}. The same command repeats only these.")
     return 1 if unfinished else 0

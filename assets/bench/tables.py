@@ -1,4 +1,4 @@
-"""The tables of performance.md and results.md: the sample for each cell, and its format."""
+"""The tables of performance.md: the sample for each cell, and its format."""
 
 import json
 import statistics
