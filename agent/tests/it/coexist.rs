@@ -56,6 +56,9 @@ fn a_pool_of_ours_keeps_a_hashicorp_server_out_and_goes_on() {
     let dir = scratch();
     let real = RealConsul::start(&consul);
     let ours = Agent::server(dir.path());
+    // Both servers have one name. Until ours knows its cluster, it takes the join for a conflict of names.
+    let cluster = || ours.get("/v1/agent/members").json()[0]["Tags"]["cluster"].clone();
+    eventually("the cluster ID", cluster, |tag| tag.as_str().is_some_and(|id| uuid::Uuid::parse_str(id).is_ok()));
     let (_, mut stream) = Stream::open(&ours.http(), "/v1/agent/events?kind=member", None).expect("a stream");
     stream.until(|event, _| event == "snapshot-end");
     let answer = real.order(&format!("/v1/agent/join/{}", ours.address), "");
