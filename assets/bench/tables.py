@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from bench import bulk, production
+from bench import bulk, cost, production
 from bench.probes import LONGEST
 from bench.replication import CONSISTENT, FOLLOWER, LEADER
 
@@ -15,19 +15,6 @@ type Medians = Mapping[tuple[str, str, str, str], float]
 # Benchmark, case and metric, by the label of the row.
 type Rows = dict[str, tuple[str, str, str]]
 
-# The benchmarks that fill each table, by the name of its marker.
-SOURCES = {
-    "production": ("production",),
-    "bulk_production": ("bulk_production",),
-    "loopback": ("replicated", "failover"),
-    "zones": ("zones",),
-    "watchers": ("watchers",),
-    "history": ("history",),
-    "bulk": ("bulk", "bulk_large", "bulk_busy"),
-    "counts": ("counts",),
-    "single": ("ceiling", "single"),
-    "sizing": ("record",),
-}
 BULK_COLUMNS = {
     f"Quorate, {bulk.KEYS:,} keys": ("Quorate", "bulk"),
     f"Consul, {bulk.KEYS:,} keys": ("Consul", "bulk"),
@@ -64,8 +51,7 @@ HISTORY: Rows = {
     "history of keys": ("history", "history", "writes/s"),
     "audit log": ("history", "audit log", "writes/s"),
 }
-REQUESTS = ("read", "consistent read", "write at the leader", "write at a follower", "woken blocking query")
-COUNTS = ("CPU time, µs", "instructions", "allocations", "system calls", "wake-ups")
+MEMORY: Rows = {metric: ("cost", case, metric) for case, metric in cost.IDLE_MEMORY}
 SIZING = (
     "all register, s",
     "all servers restart: all clients watch again, s",
@@ -75,9 +61,8 @@ SIZING = (
 
 
 def read_medians(results: Path) -> Medians:
-    """Reads `.partial` files too, which have the programs that passed a benchmark in which another one failed."""
     values = defaultdict(list)
-    for file in *results.glob("*.jsonl"), *results.glob("*.partial"):
+    for file in results.glob("*.jsonl"):
         for sample in map(json.loads, file.read_text().splitlines()):
             values[sample["program"], sample["bench"], sample["case"], sample["metric"]].append(sample["value"])
     # New terms are summed, because a median would hide an election in a single round.
@@ -96,7 +81,6 @@ def render(medians: Medians, clients: int) -> dict[str, str]:
         "100 blocking queries, ms": ("watchers", "100 blocking queries", "a change reaches all, ms"),
         f"{clients:,} streaming clients, ms": ("watchers", f"{clients} streams", "a change reaches all, ms"),
     }
-    counts = [[case, *(ours("counts", case, metric) for metric in COUNTS)] for case in REQUESTS]
     sizing = {metric: ("record", f"{clients} nodes", metric) for metric in SIZING}
     return {
         "production": production_tables(medians),
@@ -107,7 +91,7 @@ def render(medians: Medians, clients: int) -> dict[str, str]:
         "watchers": compare(medians, "a change of a service with 1,000 instances reaches", watchers),
         "history": compare(medians, "writes/s with ACLs, 64 connections", HISTORY),
         "single": compare(medians, "", SINGLE),
-        "counts": markdown(["", *COUNTS], counts),
+        "memory": compare(medians, f"an idle server, {cost.IDLE_S} s after its start", MEMORY),
         "sizing": compare(medians, f"{clients:,} nodes", sizing),
     }
 

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
-from bench.tables import markdown
+from bench.tables import Medians, markdown
 from bench.width import commands, endpoints
 from bench.width.measurement import FIRST, Cost
 from bench.width.rows import AT_SERVER
@@ -52,6 +52,19 @@ def comparison(costs: Costs, consul: Costs) -> Iterator[str]:
     worst = sorted(shared, key=lambda key: consul[key].cpu_ms / max(costs[key].cpu_ms, 1e-6))[:WORST_COUNT]
     rows = [[*key, f"{costs[key].cpu_ms:.3g}", f"{consul[key].cpu_ms:.3g}"] for key in worst]
     yield markdown(["size", "the worst rows", "", "CPU, ms", "Consul"], rows)
+
+
+def render(medians: Medians) -> str:
+    """Returns the comparison for performance.md, from the samples of a run."""
+
+    def costs_of(program: str) -> Costs:
+        cases = [case for *source, case, metric in medians if source == [program, "width"] and metric == "cpu_ms"]
+        return {
+            Key(*case.split(" | ")): Cost(*(medians[program, "width", case, metric] for metric in Cost._fields))
+            for case in cases
+        }
+
+    return "\n\n".join(comparison(costs_of("Quorate"), costs_of("Consul")))
 
 
 def growing_rows(costs: Costs) -> list[list[str]]:
