@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use crate::strangers::wait_for_id;
 use crate::support::pool::{SOON, seen_by};
 use crate::support::real_consul::{RealConsul, program};
 use crate::support::single_server::{ACL, ROOT, server_with_acls};
@@ -57,8 +58,7 @@ fn a_pool_of_ours_keeps_a_hashicorp_server_out_and_goes_on() {
     let real = RealConsul::start(&consul);
     let ours = Agent::server(dir.path());
     // Both servers have one name. Until ours knows its cluster, it takes the join for a conflict of names.
-    let cluster = || ours.get("/v1/agent/members").json()[0]["Tags"]["cluster"].clone();
-    eventually("the cluster ID", cluster, |tag| tag.as_str().is_some_and(|id| uuid::Uuid::parse_str(id).is_ok()));
+    wait_for_id(&ours);
     let (_, mut stream) = Stream::open(&ours.http(), "/v1/agent/events?kind=member", None).expect("a stream");
     stream.until(|event, _| event == "snapshot-end");
     let answer = real.order(&format!("/v1/agent/join/{}", ours.address), "");
