@@ -173,8 +173,17 @@ impl Cluster {
         Ok(blockers.chain([start]).collect())
     }
 
+    /// Consul: a request that is forwarded over TLS is now and then reset, so status 500 is retried.
     pub(crate) async fn snapshot(&self) -> Result<Answer, Error> {
-        match self.client.get("/v1/snapshot").within(SNAPSHOT_LIMIT).send().await {
+        let request = || self.client.get("/v1/snapshot").within(SNAPSHOT_LIMIT).send();
+        let mut answer = request().await;
+        for pause in RETRY_PAUSES {
+            if answer.as_ref().is_err_and(|error| error.status() == Some(500)) {
+                tokio::time::sleep(pause).await;
+                answer = request().await;
+            }
+        }
+        match answer {
             Err(error) if error.status() == Some(403) => Err(Error::Denied("a snapshot, which needs acl:write")),
             answer => answer.map_err(Error::Snapshot),
         }
@@ -234,4 +243,34 @@ async fn server(member: &AgentMember, given: &[AgentSelf], like: &Settings, disc
     }
     let settings = settings_at_host(like, &member.addr, discover == Discover::WithToken).ok()?;
     Some(Cluster::contact(&settings).await.ok()?.agent).filter(|agent| agent.node() == member.name)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{BufRead, BufReader, Write};
+    use std::net::TcpListener;
+
+    use super::*;
+
+    /// Answers one request after another with these statuses.
+    fn agent_with(statuses: [u16; 3]) -> Settings {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let address = listener.local_addr().expect("an address").to_string();
+        std::thread::spawn(move || {
+            for (status, mut caller) in statuses.into_iter().zip(listener.incoming().flatten()) {
+                BufReader::new(&caller).lines().map_while(Result::ok).find(String::is_empty);
+                let response = format!("HTTP/1.1 {status} -\r\nConnection: close\r\nContent-Length: 2\r\n\r\n{{}}");
+                caller.write_all(response.as_bytes()).expect("sent");
+            }
+        });
+        Settings { address, ..Settings::default() }
+    }
+
+    #[tokio::test]
+    async fn a_failed_snapshot_is_retried_and_a_denied_one_is_not() {
+        let cluster = Cluster::contact(&agent_with([200, 500, 200])).await.expect("an agent");
+        assert!(cluster.snapshot().await.is_ok());
+        let cluster = Cluster::contact(&agent_with([200, 403, 200])).await.expect("an agent");
+        assert!(matches!(cluster.snapshot().await, Err(Error::Denied(_))));
+    }
 }
