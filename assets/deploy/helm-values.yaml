@@ -3,7 +3,7 @@
 global:
   name: consul
   # Replace it by the image that you have pushed. The chart's jobs keep HashiCorp's consul-k8s-control-plane.
-  image: registry.example/quorate:0.8.0
+  image: registry.example/quorate:0.9.0
   gossipEncryption:
     autoGenerate: true
   tls:
