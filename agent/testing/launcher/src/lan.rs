@@ -31,7 +31,7 @@ impl Host {
         Self { address, kind: Kind::Simulated(machine) }
     }
 
-    /// Returns the simulated machine, for its faults.
+    /// Returns the simulated machine, for its faults and the sizes of its disk and memory.
     #[track_caller]
     pub fn machine(&self) -> agent_simulator::Host {
         let Kind::Simulated(machine) = self.kind else { panic!("{} is a real host", self.address) };

@@ -1,7 +1,8 @@
 //! The disks of hosts. Files are real, but never synced: the kernel keeps what each unsynced write has replaced, and a
 //! power failure puts any part of that back.
 //!
-//! Truncations and allocations of space count as durable at once. `directories` has the names of files.
+//! Truncations and allocations of space count as durable at once. `directories` has the names of files, and `capacity`
+//! the size of a disk.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -16,7 +17,7 @@ use rand::RngExt;
 use crate::chaos::preemption_point;
 use crate::host::Host;
 use crate::kernel::{self, Kernel, Result};
-use crate::libc_calls::files::close_real;
+use crate::libc_calls::files::{close_real, metadata_of};
 use crate::process::Process;
 use crate::scheduler::{self, Wait};
 
@@ -74,14 +75,15 @@ pub(crate) struct DirtyFile {
     sectors: BTreeMap<u64, Vec<u8>>,
 }
 
-fn path_of(fd: RawFd) -> String {
+pub(crate) fn path_of(fd: RawFd) -> String {
     format!("/proc/self/fd/{fd}")
 }
 
 impl Kernel {
     /// Prepares for a write of these bytes of an open file.
     pub(crate) fn before_write(&mut self, fd: RawFd, bytes: Range<u64>) -> Result<()> {
-        let Some(metadata) = std::fs::metadata(path_of(fd)).ok().filter(|it| it.is_file()) else { return Ok(()) };
+        let Some(metadata) = metadata_of(fd).ok().filter(|it| it.is_file()) else { return Ok(()) };
+        self.capacity().make_room(fd, &metadata, bytes.end)?;
         let now = self.now;
         let host = self.process().host;
         let host = self.host(host);
@@ -142,7 +144,7 @@ impl Kernel {
 /// Blocks for the time of a sync, and makes the changes durable that the file or directory had when the sync began.
 pub(crate) fn sync(fd: RawFd) -> Result<()> {
     preemption_point();
-    let inode = kernel::with(|_| std::fs::metadata(path_of(fd))).map_err(|_| EIO)?.ino();
+    let inode = kernel::with(|_| metadata_of(fd))?.ino();
     let (host, began) = kernel::with(|kernel| (kernel.process().host, kernel.now));
     kernel::with(|kernel| {
         let disk = &mut kernel.host(host).disk;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use crate::capacity::Capacity;
 use crate::directories::DirtyEntries;
 use crate::disk::{DirtyFile, Disk};
 use crate::kernel::{self, Kernel};
@@ -20,6 +21,7 @@ pub(crate) struct HostState {
     pub clock_error_ms: i64,
     pub rejected_tcp_ports: BTreeSet<u16>,
     pub disk: Disk,
+    pub capacity: Capacity,
     /// The unsynced writes. Those of one file are in their order.
     pub dirty_files: Vec<DirtyFile>,
     /// The unsynced changes of directories, in their order.
@@ -35,6 +37,7 @@ impl HostState {
             clock_error_ms: 0,
             rejected_tcp_ports: BTreeSet::new(),
             disk: Disk::default(),
+            capacity: Capacity::default(),
             dirty_files: Vec::new(),
             dirty_entries: Vec::new(),
         }

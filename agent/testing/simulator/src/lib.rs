@@ -7,6 +7,7 @@
 //!
 //! [`Simulator`] and [`simulate!`] start a simulation; [`Host`] and [`Process`] are what a test does in it.
 
+mod capacity;
 mod chaos;
 mod descriptors;
 mod directories;

@@ -9,8 +9,6 @@ use std::sync::Arc;
 use std::{fs, io};
 
 use parking_lot::{Mutex, MutexGuard, RwLock};
-use rustix::fs::FallocateFlags;
-use rustix::io::{Errno, retry_on_intr};
 use shared_files::{Access, IfExists};
 
 /// The largest removed file that is closed on the calling thread. The last close frees a file's pages and blocks, which
@@ -178,14 +176,14 @@ impl File for RealFile {
         if size <= old {
             return Ok(());
         }
-        match retry_on_intr(|| rustix::fs::fallocate(&self.file, FallocateFlags::empty(), old, size - old)) {
+        match shared_files::space::allocate(&self.file, old, size - old) {
             Ok(()) => Ok(()),
             // The file system cannot allocate ahead. A sparse file is as correct, only slower to sync.
-            Err(errno) if [Errno::OPNOTSUPP, Errno::NOTSUP, Errno::NOSYS].contains(&errno) => self.file.set_len(size),
-            Err(errno) => {
+            Err(error) if error.kind() == io::ErrorKind::Unsupported => self.file.set_len(size),
+            Err(error) => {
                 // The part that was allocated is freed again, since space is short.
                 let _ = self.file.set_len(old);
-                Err(errno.into())
+                Err(error)
             }
         }
     }

@@ -1,18 +1,23 @@
 //! The calls that take any kind of descriptor, and those for real files.
 
 use std::ffi::{CStr, OsStr};
+use std::fs::{File, Metadata};
 use std::io::{self, IoSlice};
+use std::mem::ManuallyDrop;
+use std::os::fd::{FromRawFd, IntoRawFd};
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::slice;
 
 use libc::{
-    EINVAL, F_DUPFD, F_DUPFD_CLOEXEC, F_GETFD, F_GETFL, F_SETFD, F_SETFL, FIONBIO, O_APPEND, O_CREAT, O_NONBLOCK,
-    O_RDWR, SEEK_CUR, SEEK_END, TIOCOUTQ, c_char, c_int, c_ulong, c_void, iovec, mode_t, off64_t,
+    EINVAL, EIO, F_DUPFD, F_DUPFD_CLOEXEC, F_GETFD, F_GETFL, F_SETFD, F_SETFL, FIONBIO, O_APPEND, O_CREAT, O_NONBLOCK,
+    O_RDWR, SEEK_CUR, SEEK_END, TIOCOUTQ, c_char, c_int, c_ulong, c_void, iovec, mode_t, off_t, off64_t,
 };
 
 use super::is_virtual;
 use super::sockets::{receive, send_to};
+use crate::capacity::{BLOCK_BYTES, Blocks};
 use crate::chaos::preemption_point;
 use crate::descriptors::Object;
 use crate::disk;
@@ -20,6 +25,18 @@ use crate::kernel::{self, Result};
 
 pub(crate) fn close_real(fd: c_int) {
     unsafe { real!(close(fd: c_int) -> c_int) };
+}
+
+pub(crate) fn metadata_of(fd: c_int) -> Result<Metadata> {
+    ManuallyDrop::new(unsafe { File::from_raw_fd(fd) }).metadata().map_err(|_| EIO)
+}
+
+/// Opens a file without a name that has this text.
+fn open_text(text: &str) -> Result<isize> {
+    let fd = checked(unsafe { libc::memfd_create(c"simulated".as_ptr(), libc::MFD_CLOEXEC) } as isize)?;
+    let file = unsafe { File::from_raw_fd(fd as c_int) };
+    file.write_all_at(text.as_bytes(), 0).map_err(|_| EIO)?;
+    Ok(file.into_raw_fd() as isize)
 }
 
 pub(super) unsafe fn bytes<'a>(buffer: *const c_void, length: usize) -> &'a [u8] {
@@ -103,7 +120,11 @@ replace! {
         kernel::with(|kernel| {
             let open = || checked(libc::open64(path, flags, mode) as isize);
             let creates = flags & O_CREAT != 0 && !as_path(path).exists();
-            let fd = if creates { kernel.change_entries(&[as_path(path)], open) } else { open() }? as c_int;
+            let fd = match kernel.capacity().memory_file(as_path(path)) {
+                Some(text) => open_text(&text),
+                None if creates => kernel.change_entries(&[as_path(path)], open),
+                None => open(),
+            }? as c_int;
             kernel.files.insert(fd, kernel.scheduler.current().process);
             Ok(fd)
         })
@@ -150,6 +171,30 @@ replace! {
         kernel::with(|kernel| {
             kernel.before_write(fd, offset as u64..offset as u64 + length as u64)?;
             checked(libc::pwrite64(fd, buffer, length, offset))
+        })
+    }
+
+    // The real file stays sparse, which costs the real disk nothing.
+    fn fallocate(fd: c_int, mode: c_int, offset: off_t, length: off_t) -> c_int {
+        assert_eq!(mode, 0, "this mode of fallocate is not simulated");
+        kernel::with(|kernel| {
+            let metadata = metadata_of(fd)?;
+            let end = metadata.len().max((offset + length) as u64);
+            kernel.capacity().make_room(fd, &metadata, end)?;
+            checked(libc::ftruncate(fd, end as off_t) as isize).map(|_| 0)
+        })
+    }
+
+    fn statvfs(path: *const c_char, disk: *mut libc::statvfs) -> c_int {
+        kernel::with(|kernel| {
+            checked(libc::statvfs(path, disk) as isize)?;
+            if let Some(Blocks { total, free }) = kernel.capacity().blocks() {
+                (*disk).f_frsize = BLOCK_BYTES;
+                (*disk).f_blocks = total;
+                (*disk).f_bfree = free;
+                (*disk).f_bavail = free;
+            }
+            Ok(0)
         })
     }
 
