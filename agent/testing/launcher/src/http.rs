@@ -6,6 +6,8 @@ use std::time::{Duration, Instant};
 
 /// The time limit of a wait for an event. The socket's limit cannot end it, since an agent sends keep-alive comments.
 const EVENT_WAIT_MAX: Duration = Duration::from_secs(180);
+/// HAProxy's usual `timeout server`.
+const PROXY_WAIT_MAX: Duration = Duration::from_secs(50);
 
 #[derive(Debug, Clone, Default)]
 pub struct Answer {
@@ -74,6 +76,24 @@ pub fn request_with(
     timeout: Duration,
 ) -> std::io::Result<Answer> {
     request_on(connect(address, timeout)?, line, headers, body)
+}
+
+/// As `request_with`, behind a proxy that hides its callers, as HAProxy does by default: after the time limit, the
+/// connection stays open until the agent answers.
+pub fn request_by_proxy(
+    address: &str,
+    line: &str,
+    headers: &str,
+    body: &str,
+    timeout: Duration,
+) -> std::io::Result<Answer> {
+    let mut stream = connect(address, timeout)?;
+    let answer = request_on(stream.try_clone()?, line, headers, body);
+    if answer.is_err() {
+        stream.set_read_timeout(Some(PROXY_WAIT_MAX))?;
+        std::thread::spawn(move || stream.read(&mut [0]));
+    }
+    answer
 }
 
 /// As `request_with`, on a connection that the caller has opened and given its time limits.

@@ -19,7 +19,8 @@ pub use self::cluster::Cluster;
 pub use self::cores::{reserve_core, reserve_cores, run_alone, share_machine};
 pub use self::eventually::{eventually, throughout, within};
 pub use self::http::{
-    Answer, Stream, forward, request as http_request, request_on as http_request_on, request_with as http_request_with,
+    Answer, Stream, forward, request as http_request, request_by_proxy as http_request_by_proxy,
+    request_on as http_request_on, request_with as http_request_with,
 };
 pub use self::lan::{Host, Lan};
 pub use self::process::{Process, run_command, run_command_with_input};

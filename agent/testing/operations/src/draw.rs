@@ -23,6 +23,12 @@ const OPTIONS: [(&str, f64); 11] = [
     ("short-log", 0.3),
     ("firewall", 0.05),
 ];
+/// The probability of each option that [`surroundings`] draws.
+const SURROUNDINGS: [(&str, f64); 3] = [("trees", 0.3), ("twice", 0.2), ("proxy", 0.5)];
+/// The sizes of hosts in MiB, of which half of the runs draw a list.
+const SIZES: [(&str, &[u32]); 2] = [("disks", &[16, 32, 100, 1_000]), ("memories", &[64, 400, 2_000, 16_000])];
+/// The length of such a list. Later hosts repeat it.
+const SIZES_PER_LIST: usize = 5;
 /// The weight of each longest pause after a step, in seconds. The pause is any time up to that.
 const PAUSES: [(f64, u32); 5] = [(0.0, 45), (0.3, 15), (3.0, 22), (12.0, 15), (45.0, 3)];
 
@@ -64,7 +70,7 @@ struct Operator {
 pub(crate) fn draw(seed: u64) -> Steps {
     let rng = SmallRng::seed_from_u64(seed);
     let mut operator = Operator { rng, servers: vec![], clients: vec![], remote_servers: vec![], hosts_total: 0 };
-    let mut steps = vec![form(&mut operator)];
+    let mut steps = vec![format!("{} {}", form(&mut operator), surroundings(seed).join(" "))];
     for _ in 0..operator.weighted(&[(1, 3), (2, 1)]) {
         let count = operator.weighted(&[(1, 3), (2, 2)]);
         let procedure = |_| VecDeque::from(operator.weighted(&PROCEDURES)(&mut operator));
@@ -155,6 +161,20 @@ fn form(operator: &mut Operator) -> String {
     let options = OPTIONS.iter().filter(|(_, probability)| operator.rng.random_bool(*probability));
     words.extend(options.map(|(option, _)| option.to_string()));
     format!("form {}", words.join(" "))
+}
+
+/// Draws further options of `form`. They have a generator of their own, so that a seed keeps its steps.
+fn surroundings(seed: u64) -> Vec<String> {
+    let mut rng = SmallRng::seed_from_u64(!seed);
+    let options = SURROUNDINGS.iter().filter(|(_, probability)| rng.random_bool(*probability));
+    let mut words: Vec<_> = options.map(|(option, _)| option.to_string()).collect();
+    if rng.random_bool(0.5) {
+        for (option, sizes) in SIZES {
+            let list = [(); SIZES_PER_LIST].map(|()| sizes.choose(&mut rng).expect("sizes").to_string());
+            words.push(format!("{option}={}", list.join(",")));
+        }
+    }
+    words
 }
 
 fn single_steps(operator: &mut Operator) -> Procedure {

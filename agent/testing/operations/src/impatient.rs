@@ -12,7 +12,7 @@ use agent_launcher::Host;
 
 use crate::judge::{Failure, Kind};
 use crate::programs::Programs;
-use crate::site::{request_within, value};
+use crate::site::{request_by_proxy, request_within, value};
 use crate::steps::datacenter_of;
 
 const PREFIX: &str = "attempts/";
@@ -25,6 +25,7 @@ const LATE_MAX: Duration = Duration::from_millis(500);
 #[derive(Clone)]
 pub(crate) struct Impatient {
     clock: Programs,
+    is_behind_proxy: bool,
     record: Arc<Mutex<Record>>,
 }
 
@@ -45,8 +46,8 @@ struct Attempt {
 }
 
 impl Impatient {
-    pub(crate) fn new(clock: Programs) -> Self {
-        Self { clock, record: Arc::default() }
+    pub(crate) fn new(clock: Programs, is_behind_proxy: bool) -> Self {
+        Self { clock, is_behind_proxy, record: Arc::default() }
     }
 
     fn record(&self) -> MutexGuard<'_, Record> {
@@ -78,7 +79,8 @@ impl Impatient {
             record.attempts_total
         };
         let began = self.clock.now();
-        let answer = request_within(host, &format!("PUT /v1/kv/{PREFIX}{number}"), "", patience);
+        let request = if self.is_behind_proxy { request_by_proxy } else { request_within };
+        let answer = request(host, &format!("PUT /v1/kv/{PREFIX}{number}"), "", patience);
         let is_acknowledged = answer.is_ok_and(|answer| answer.status == 200);
         let attempt = Attempt { client: client.clone(), period: began..self.clock.now(), is_acknowledged };
         self.record().attempts.insert(number, attempt);

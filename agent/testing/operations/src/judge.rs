@@ -17,6 +17,8 @@ pub(crate) enum Kind {
     LostWrite,
     /// A write has applied after a later one, although its program had given it up.
     LateWrite,
+    /// A restore of a deleted tree has reported a success, and left keys out.
+    PartialRestore,
     TwoHolders,
     /// A read was older than its mode allows.
     StaleRead,

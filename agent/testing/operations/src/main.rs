@@ -6,6 +6,7 @@
 
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "a program that reports its runs")]
 
+mod capacity;
 mod cases;
 mod data_loss;
 mod draw;
@@ -19,6 +20,7 @@ mod steps;
 mod strict;
 #[cfg(test)]
 mod tests;
+mod trees;
 mod trial;
 
 use std::collections::BTreeMap;

@@ -17,9 +17,13 @@ use crate::programs::{Key, Programs};
 use crate::site::{Role, Site, address, cluster_of, copy_directory, data_dir, keys_on_disk, remove_directory};
 use crate::steps::{PRIMARY, SECONDARY, Step, Steps, datacenter_of, is_server};
 use crate::strict::Workload;
+use crate::trees::{DISABLE_UNDO, Trees};
 
 /// The verbs that leave the cluster as healthy as it is.
 const HARMLESS: [&str; 6] = ["wait", "image", "copy", "save", "catch-up", "await"];
+/// The verbs that are an operator's commands, which the option `twice` repeats. The others are faults and pauses.
+const COMMANDS: [&str; 10] =
+    ["start", "stop", "interrupt", "transfer", "leave", "join", "save", "restore", "rebuild", "peers"];
 /// The time that a copy needs to meet all members that it remembers.
 const MEETING_TIME: Duration = Duration::from_secs(5);
 const SNAPSHOT: &str = "backup.snap";
@@ -105,6 +109,7 @@ pub(crate) struct Run {
     pub site: Site,
     pub programs: Programs,
     pub impatient: Impatient,
+    pub trees: Trees,
     /// The further programs of a `strict` run.
     pub workload: Workload,
     /// The operator's steps and observations, with their times.
@@ -150,7 +155,8 @@ pub(crate) fn perform(steps: &Steps) -> Run {
     let mut run = Run {
         site: Site::new(steps.0[0].clone()),
         workload: Workload::new(programs.clone()),
-        impatient: Impatient::new(programs.clone()),
+        impatient: Impatient::new(programs.clone(), steps.0[0].has("proxy")),
+        trees: Trees::default(),
         programs,
         transcript: Vec::new(),
         failure: None,
@@ -174,10 +180,14 @@ pub(crate) fn perform(steps: &Steps) -> Run {
     let ends_with_await = steps.0.last().is_some_and(|last| last.verb == "await");
     let last = Steps::parse(if ends_with_await { "" } else { "await" });
     for step in steps.0.iter().chain(&last.0) {
-        if run.failure.is_none() {
-            run.take(step);
+        let repetitions = if COMMANDS.contains(&step.verb.as_str()) { run.site.form.repetitions() } else { 1 };
+        for _ in 0..repetitions {
+            if run.failure.is_none() {
+                run.take(step);
+            }
         }
     }
+    run.failure = run.failure.take().or_else(|| run.trees.judge());
     if run.failure.is_none() && run.site.form.has("strict") {
         run.failure = run.judge_strictly().err();
     }
@@ -241,13 +251,20 @@ impl Run {
             }
             for client in clients.iter().filter(|host| datacenter_of(host) == datacenter) {
                 self.programs.start(client, &self.site.install(client, Role::Member).host);
-                self.impatient.start(client, &self.site.machines[*client].host);
+                let host = &self.site.machines[*client].host;
+                self.impatient.start(client, host);
+                if step.has("trees") {
+                    self.trees.start(client, host, step);
+                }
             }
         }
         self.failure = self.recover().err();
         // A server counts as having data if it has a key, also in a datacenter without clients.
         for server in servers {
             self.site.value(server, &format!("PUT /v1/kv/{}", Key::default()), "");
+            if step.has("no-undo") {
+                self.site.command(server, DISABLE_UNDO);
+            }
         }
         if step.has("strict") {
             self.workload.start(&self.site);
@@ -554,7 +571,8 @@ impl Run {
 
     /// Replaces the state of the running cluster by the saved snapshot, and so gives up all other writes.
     pub(crate) fn restore_in_place(&mut self, server: &str) {
-        if self.site.command(server, &format!("snapshot restore {SNAPSHOT}")) {
+        let restore = |_: &usize| self.site.command(server, &format!("snapshot restore {SNAPSHOT}"));
+        if (0..self.site.form.repetitions()).filter(restore).count() > 0 {
             // The acknowledgements of the last writes before the restore may still be on their way.
             sleep(Duration::from_secs(1));
             let history = self.programs.history();

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::thread::sleep;
 use std::time::Duration;
 
-use agent_launcher::{Answer, Host, Process, http_request_with, run_command};
+use agent_launcher::{Answer, Host, Process, http_request_by_proxy, http_request_with, run_command};
 use agent_simulator::{Disk, set_name};
 use hickory_proto::op::{Edns, Message, Query, ResponseCode};
 use hickory_proto::rr::{Name, RData, RecordType};
@@ -18,13 +18,14 @@ use serde_json::{Value, json};
 
 use crate::programs::{KEY_PREFIX, Key, SERVICE};
 use crate::steps::{PRIMARY, SECONDARY, Step, datacenter_of, is_server, other_than};
-use crate::strict;
+use crate::{capacity, strict};
 
 /// The token of agents, programs and the operator.
 const TOKEN: &str = "6f1d2a9e-0000-4000-8000-000000000001";
 /// An agent accepts this token without a server.
 const RECOVERY_TOKEN: &str = "6f1d2a9e-0000-4000-8000-000000000002";
 const GOSSIP_KEY: &str = "cg8StVXbQJ0gPvMd9o7yrg==";
+const AGENT: &str = "127.0.0.1:8500";
 /// No host has this address.
 const DEAD_ADDRESS: &str = "10.0.0.1";
 /// systemd's `TimeoutStopSec`.
@@ -98,9 +99,17 @@ pub(crate) fn request_within(host: &Host, line: &str, body: &str, limit: Duratio
     request_as(TOKEN, host, line, body, limit)
 }
 
+/// Like [`request_within`], behind a proxy that keeps its connection to the agent when the caller has gone.
+pub(crate) fn request_by_proxy(host: &Host, line: &str, body: &str, limit: Duration) -> io::Result<Answer> {
+    host.within(|| http_request_by_proxy(AGENT, line, &token_header(TOKEN), body, limit))
+}
+
+fn token_header(token: &str) -> String {
+    format!("X-Consul-Token: {token}\r\n")
+}
+
 fn request_as(token: &str, host: &Host, line: &str, body: &str, limit: Duration) -> io::Result<Answer> {
-    let header = format!("X-Consul-Token: {token}\r\n");
-    host.within(|| http_request_with("127.0.0.1:8500", line, &header, body, limit))
+    host.within(|| http_request_with(AGENT, line, &token_header(token), body, limit))
 }
 
 /// Returns the body of a successful response.
@@ -111,6 +120,15 @@ pub(crate) fn value(host: &Host, line: &str, body: &str) -> Option<Value> {
 fn value_as(token: &str, host: &Host, line: &str, body: &str) -> Option<Value> {
     let answer = request_as(token, host, line, body, REQUEST_LIMIT).ok().filter(|answer| answer.status == 200)?;
     Some(serde_json::from_str(&answer.body).unwrap_or_default())
+}
+
+/// Runs a command on a host, and returns whether it has succeeded.
+pub(crate) fn command(host: &Host, line: &str) -> bool {
+    host.within(|| command_here(line))
+}
+
+fn command_here(line: &str) -> bool {
+    run_command(Path::new("."), line.split(' '), &[("CONSUL_HTTP_TOKEN", TOKEN)]).status.success()
 }
 
 /// Asks the agent on a host's loopback for the addresses of a service, by DNS. Also returns the response code.
@@ -147,10 +165,9 @@ impl Site {
         site
     }
 
-    /// Runs a command on a host, and returns whether it has succeeded.
+    /// Runs a [`command`] on a host, or on that of the operator if the name is unknown.
     pub(crate) fn command(&self, name: &str, line: &str) -> bool {
-        let run = || run_command(Path::new("."), line.split(' '), &[("CONSUL_HTTP_TOKEN", TOKEN)]).status.success();
-        self.machines.get(name).map_or_else(run, |machine| machine.host.within(run))
+        self.machines.get(name).map_or_else(|| command_here(line), |machine| command(&machine.host, line))
     }
 
     pub(crate) fn new_id(&mut self) -> String {
@@ -168,6 +185,7 @@ impl Site {
         self.machines.remove(name);
         let host =
             self.hosts.entry(name.to_owned()).or_insert_with(|| Arc::new(Host::simulated(address(name)))).clone();
+        capacity::equip(host.machine(), name, &self.form);
         if self.form.has("firewall") && !is_server(name) {
             host.machine().reject_tcp(8301);
         }

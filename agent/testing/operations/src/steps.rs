@@ -43,6 +43,11 @@ impl Step {
         self.words.iter().any(|own| own == word)
     }
 
+    /// How often each command is given in a run with this `form`.
+    pub(crate) fn repetitions(&self) -> usize {
+        if self.has("twice") { 2 } else { 1 }
+    }
+
     /// Returns the number among the words, or 0.
     pub(crate) fn number(&self) -> f64 {
         self.words.iter().find_map(|word| word.parse().ok()).unwrap_or_default()

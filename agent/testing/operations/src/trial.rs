@@ -4,13 +4,17 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 
 use agent_simulator::{Outcome, Simulator};
+use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
+use crate::judge::Kind;
 use crate::perform;
 use crate::steps::Steps;
 
 const SHRINK_RUNS_MAX: usize = 80;
 const PASSED: &str = "passed";
 const ADVISED: &str = "passed after advice";
+/// The verdict on a cluster that does not recover, although it does in the same run with `no-undo`.
+const UNDO_OUTAGE: &str = "UndoOutage";
 /// Begins the lines of a result that count writes: `writes: COUNT KIND`.
 const WRITES: &str = "writes: ";
 
@@ -23,6 +27,10 @@ pub(crate) fn simulator() -> Simulator {
         }
         let mut writes = BTreeMap::from([("acknowledged".to_owned(), run.programs.history().acknowledged.len())]);
         writes.insert("given up, and excused as held up on their way".to_owned(), run.late_writes.values().sum());
+        let restores = run.trees.restores();
+        writes.insert("that restored a whole tree".to_owned(), restores.whole);
+        writes.insert("that did not restore a tree, and said so".to_owned(), restores.failed);
+        drop(restores);
         for exemption in run.excused.values() {
             *writes.entry(format!("excused as {exemption:?}")).or_default() += 1;
         }
@@ -46,7 +54,25 @@ pub(crate) struct Trial {
 
 impl Trial {
     pub(crate) fn run(simulator: &Simulator, seed: u64, steps: Steps) -> Self {
-        Self { seed, outcome: simulator.run(seed, &steps.to_string()), steps }
+        let mut trial = Self { seed, outcome: simulator.run(seed, &steps.to_string()), steps };
+        if trial.is_unavailable() && trial.recovers_without_undo(simulator) {
+            trial.outcome.result = trial.outcome.result.map(|result| format!("{UNDO_OUTAGE}: {result}"));
+        }
+        trial
+    }
+
+    fn is_unavailable(&self) -> bool {
+        self.kind() == format!("{:?}", Kind::NoRecovery)
+    }
+
+    /// Runs the same steps with the option `no-undo`, unless they have it.
+    fn recovers_without_undo(&self, simulator: &Simulator) -> bool {
+        let mut steps = self.steps.clone();
+        if steps.0[0].has("no-undo") {
+            return false;
+        }
+        steps.0[0].words.push("no-undo".to_owned());
+        !Self::run(simulator, self.seed, steps).has_failed()
     }
 
     pub(crate) fn verdict(&self) -> &str {
@@ -86,6 +112,9 @@ impl Trial {
 }
 
 /// Maps on one thread for each core, and keeps the order.
+///
+/// Each thread stays on its core, and so do the simulations that it starts. Their threads run one at a time, and would
+/// spend much of it on waking each other across cores.
 pub(crate) fn in_parallel<T: Send, R: Send>(
     items: impl Iterator<Item = T> + Send,
     map: impl Fn(T) -> R + Sync,
@@ -94,8 +123,10 @@ pub(crate) fn in_parallel<T: Send, R: Send>(
     let results = Mutex::new(BTreeMap::new());
     let next = || items.lock().expect("no thread has panicked").next();
     std::thread::scope(|scope| {
-        for _ in 0..std::thread::available_parallelism().map_or(1, usize::from) {
-            scope.spawn(|| {
+        for core in cores() {
+            let (next, map, results) = (&next, &map, &results);
+            scope.spawn(move || {
+                sched_setaffinity(None, &core).expect("a core of this process");
                 while let Some((at, item)) = next() {
                     let result = map(item);
                     results.lock().expect("no thread has panicked").insert(at, result);
@@ -104,4 +135,16 @@ pub(crate) fn in_parallel<T: Send, R: Send>(
         }
     });
     results.into_inner().expect("no thread has panicked").into_values().collect()
+}
+
+/// One set for each core that this process can keep busy.
+fn cores() -> impl Iterator<Item = CpuSet> {
+    let allowed = sched_getaffinity(None).expect("the cores of this process");
+    let only = |core| {
+        let mut set = CpuSet::new();
+        set.set(core);
+        set
+    };
+    let count = std::thread::available_parallelism().map_or(1, usize::from);
+    (0..CpuSet::MAX_CPU).filter(move |core| allowed.is_set(*core)).take(count).map(only)
 }
