@@ -8,8 +8,8 @@ use std::time::Duration;
 use agent_config::Config;
 use agent_datadir::{CLUSTER_ID_FILE, CLUSTER_SERVERS_FILE, FORMER_CLUSTER_ID_FILE};
 use agent_gossip::{Gossip, StandingSource};
-use agent_raft::Raft;
 use agent_raft::bootstrap::BootstrapCoordinator;
+use agent_raft::{Lineage, Raft};
 use agent_runtime::atomic_file;
 use agent_runtime::conditions::{self, EXPLAINED};
 use agent_runtime::tasks::Tasks;
@@ -50,10 +50,15 @@ pub(super) fn at_start(config: &Config, raft: Option<&Raft>) -> Option<Membershi
 pub(super) fn standing(raft: &Raft) -> StandingSource {
     let raft = raft.clone();
     let state = raft.state();
-    Arc::new(move || Standing {
-        has_leader: state.borrow().confirmed,
-        is_restored: raft.store().restore_index() > 0,
-        is_survivor: raft.is_survivor(),
+    Arc::new(move || {
+        let Lineage { last_write, forks } = raft.lineage();
+        Standing {
+            has_leader: state.borrow().confirmed,
+            is_restored: raft.store().restore_index() > 0,
+            is_survivor: raft.is_survivor(),
+            last_write,
+            inherited: forks.iter().map(|fork| (fork.cluster.to_string(), fork.inherited)).collect(),
+        }
     })
 }
 
@@ -245,9 +250,9 @@ fn advice_for_waiting(identity: &Identity, is_server: bool, elects_itself: bool)
 fn advice_for_two_clusters(Identity { clusters, .. }: &Identity) -> Option<String> {
     (clusters.len() > 1).then(|| {
         format!(
-            "the join addresses lead to different clusters, which never merge: {}; if one is a mistake, stop each of \
-             its servers, move the contents of its data directory aside, and start it without bootstrap; to keep \
-             both, correct retry_join",
+            "split brain: the join addresses lead to different clusters, which never merge: {}; to discard one with \
+             its writes, stop all of its servers, run `agent data set-aside` on each, and start them without \
+             bootstrap; to keep both, correct retry_join",
             clusters.join(", and ")
         )
     })

@@ -351,7 +351,7 @@ async fn try_serve(
                 continue;
             }
             Next::StartOver(request) => {
-                if !request.is_successor && !start_over::close_if_unused(&start.config, &mut running).await {
+                if !start_over::has_nothing_to_lose(&start.config, &mut running, request).await {
                     continue;
                 }
                 running = start_over::restart(&mut start, running, request, &tasks).await?;

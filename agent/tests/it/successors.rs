@@ -9,7 +9,7 @@ use tempfile::TempDir;
 
 use crate::identity::copy;
 use crate::recovery::{has, id, kill, write};
-use crate::support::{Agent, Cluster, eventually, own_address, scratch, simulate, throughout, within};
+use crate::support::{Agent, Cluster, eventually, own_address, run_command, scratch, simulate, throughout, within};
 
 /// Far below the minute for which a client waits beside other clusters.
 const AT_ONCE: Duration = Duration::from_secs(10);
@@ -91,18 +91,88 @@ fn a_client_follows_its_recovered_server_at_once_and_the_lost_ones_join_it() {
     assert!(client.get(&format!("/v1/session/info/{session}")).body.contains(&session));
 }
 
+fn has_set_aside(dir: &TempDir) -> bool {
+    dir.path().join("data/raft/set-aside").exists()
+}
+
+/// Waits until a server reports the split brain, and returns the arguments of the command that it prints.
+fn printed_command(server: &Agent) -> String {
+    let log = eventually("the split brain", || server.log(), |log| log.contains("this server keeps its data"));
+    assert!(server.get("/v1/operator/conditions").body.contains("two-clusters"));
+    let (_, command) = log.split_once("stop this server, run `agent ").expect("a command");
+    command.split('`').next().unwrap().to_owned()
+}
+
+fn set_aside(cluster: &mut Cluster, at: usize, command: &str) {
+    cluster.servers[at].stop(Signal::KILL);
+    assert!(run_command(cluster.dirs[at].path(), command.split(' '), &[]).status.success());
+}
+
 #[test]
-fn a_server_that_is_recovered_by_mistake_takes_nobody_from_the_running_majority() {
+fn a_server_that_is_recovered_by_mistake_takes_nobody_from_the_others_even_after_their_outage() {
     simulate!();
     let (mut cluster, client, _client_dir) = cluster_with_client();
     cluster.servers[0].stop(Signal::KILL);
     write(&client, "meanwhile", 3);
+    cluster.servers[1].stop(Signal::KILL);
+    std::thread::sleep(Duration::from_secs(15));
+    // The client meets the recovered server while its own have no leader.
     recover_first_in_place(&mut cluster);
+    printed_command(&cluster.servers[2]);
+    std::thread::sleep(Duration::from_secs(40));
+    cluster.servers[1].start_again();
     for agent in [&client, &cluster.servers[1], &cluster.servers[2]] {
+        has(agent, "meanwhile", 3, "");
         let read = || agent.get("/v1/kv/meanwhile/2?raw").body;
         throughout(Duration::from_secs(30), "the later write", read, |value| value == "meanwhile-2");
     }
+    assert!(!cluster.dirs.iter().any(has_set_aside));
     assert!(client.get("/v1/operator/conditions").body.contains("two-clusters"));
+
+    let command = format!("data set-aside -data-dir={}", cluster.dirs[0].path().join("data").display());
+    set_aside(&mut cluster, 0, &command);
+    cluster.servers[0].start_again();
+    has(&cluster.servers[0], "meanwhile", 3, "&stale");
+}
+
+#[test]
+fn a_lost_server_that_was_ahead_joins_only_by_the_command_that_it_prints() {
+    simulate!();
+    let (mut cluster, client, _client_dir) = cluster_with_client();
+    cluster.servers[0].stop(Signal::KILL);
+    write(&client, "ahead", 1);
+    // The follower has not learned yet that the write is committed.
+    kill(&mut cluster, &[1, 2]);
+    recover_first_in_place(&mut cluster);
+    // The successor's log becomes the longer one, and its evidence outlasts a restart.
+    write(&client, "after", 20);
+    cluster.servers[0].stop(Signal::KILL);
+    cluster.servers[0].start_again();
+    for at in [1, 2] {
+        cluster.servers[at].start_again();
+        let command = printed_command(&cluster.servers[at]);
+        throughout(Duration::from_secs(90), "its data", || has_set_aside(&cluster.dirs[at]), |is_gone| !is_gone);
+        set_aside(&mut cluster, at, &command);
+        cluster.servers[at].start_again();
+        has(&cluster.servers[at], "after", 20, "&stale");
+    }
+}
+
+#[test]
+fn lost_servers_that_have_only_led_each_other_join_by_themselves() {
+    simulate!();
+    let (mut cluster, client, _client_dir) = cluster_with_client();
+    kill(&mut cluster, &[0, 1, 2]);
+    recover_first_in_place(&mut cluster);
+    write(&client, "after", 3);
+    cluster.servers[0].stop(Signal::KILL);
+    cluster.servers[1..].iter_mut().for_each(Agent::start_again);
+    let nodes = || cluster.servers[1].get("/v1/catalog/nodes").body;
+    let first = format!("\"{}\"", cluster.servers[0].address);
+    eventually("the removal of a node", nodes, |nodes| nodes.starts_with('[') && !nodes.contains(&first));
+    cluster.servers[0].start_again();
+    cluster.wait_for_voters(0, 3);
+    assert!(cluster.dirs[1..].iter().all(has_set_aside));
 }
 
 #[test]

@@ -14,6 +14,7 @@ mod service;
 mod session;
 mod timing;
 mod user;
+mod write_position;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -29,6 +30,7 @@ pub use crate::service::{CheckEvent, CheckState, CheckStatus, Registrar, Service
 pub use crate::session::{LockEvent, SessionEnd, SessionEvent, SessionIdentity};
 pub use crate::timing::{SlowestServer, WidenedTiming};
 pub use crate::user::UserEvent;
+pub use crate::write_position::WritePosition;
 
 /// Names of the framing events; their data is a [`Framing`].
 pub const SNAPSHOT_END: &str = "snapshot-end";

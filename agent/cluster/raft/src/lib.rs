@@ -37,6 +37,7 @@ pub use self::lag::Lag;
 pub use self::membership::changes::{ChangeError, Follower, Reconfiguration};
 pub use self::membership::operator::Operation;
 pub use self::node::Raft;
+pub use self::recovery::lineage::{Fork, Lineage};
 pub use self::recovery::recorded_voters;
 pub use self::storage::server_id;
 

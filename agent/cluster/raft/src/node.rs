@@ -17,7 +17,7 @@ use openraft::errors::{ClientWriteError, LinearizableReadError, RaftError};
 use openraft::raft::linearizable_read::LinearizerOption;
 use openraft::{ReadPolicy, SnapshotPolicy};
 use parking_lot::Mutex;
-use shared_events::{RaftEvent, RaftState, Role};
+use shared_events::{RaftEvent, RaftState, Role, WritePosition};
 use shared_time::{Moment, WallTime, millis};
 use tokio::sync::{Mutex as AsyncMutex, Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
@@ -51,8 +51,8 @@ use super::transport::incoming_snapshot::IncomingSnapshot;
 use super::transport::server::Server;
 use super::types::{LogId, Membership, Peer, Proposal, ServerId, StoredMembership, consul_index};
 use super::{
-    GossipServer, Notice, OnApplied, OpenError, Options, Retention, WriteError, command_size, disk_faults, recovery,
-    send_notice,
+    GossipServer, Lineage, Notice, OnApplied, OpenError, Options, Retention, WriteError, command_size, disk_faults,
+    recovery, send_notice,
 };
 
 /// Bytes of commands being replicated at once; further writers wait. The log has to allocate this much ahead, and
@@ -263,6 +263,15 @@ impl Raft {
     /// Whether this server's own data has been recovered with `peers.json`.
     pub fn is_survivor(&self) -> bool {
         self.inner.is_survivor
+    }
+
+    pub fn lineage(&self) -> Lineage {
+        self.inner.published.lineage()
+    }
+
+    /// Returns the last write of a user that this server has stored, committed or not. Also works after the shutdown.
+    pub fn last_logged_write(&self) -> BoxFuture<'_, std::io::Result<WritePosition>> {
+        Box::pin(self.inner.published.last_logged_write(&self.inner.log))
     }
 
     /// Whether this server is the whole cluster, and elects itself at the start.

@@ -90,8 +90,6 @@ impl Swim {
         self.choice.join_addresses.newcomers = newcomers.map(|server| server.address).collect();
         let listed = self.own_servers().map(|server| server.address).collect();
         self.choice.remember_addresses(now, listed, runs);
-        let living = self.living_servers().filter(|it| self.choice.is_own(it)).map(|it| it.address).collect();
-        self.choice.remember_companions(now, living, self.standing.has_leader);
     }
 
     /// Notes the cluster of a peer's state `members`, if the peer is at a join address.
@@ -121,7 +119,9 @@ impl Swim {
             (Agent::EmptyServer { .. }, chosen) => self.announce_choice(chosen.as_ref(), out),
             (Agent::Server { .. }, Some(server)) => {
                 let is_successor = self.choice.kinship_of(&server.cluster) == Kinship::Successor;
-                out.notices.push(Notice::StartOver(StartOver { peer: server.address, is_successor }));
+                let inherited = self.choice.inherited_by(&server.cluster, &running).unwrap_or_default();
+                let inherited = is_successor.then_some(inherited);
+                out.notices.push(Notice::StartOver(StartOver { peer: server.address, inherited }));
             }
             (Agent::Client { .. } | Agent::NewClient, Some(server)) => self.move_to(now, &server, &running, out),
             (_, None) => {}
@@ -132,7 +132,7 @@ impl Swim {
         let is_original = |listed: &Server| self.choice.is_own(listed) && listed.node_id == server.node_id;
         Sighting {
             server: server.clone(),
-            standing: liveness.standings.get(&server.address).copied().unwrap_or_default(),
+            standing: liveness.standings.get(&server.address).cloned().unwrap_or_default(),
             // A server that is not recorded yet has been met by this very input.
             met_at: self.strangers.first_met_at(server).unwrap_or(now),
             is_namesake: self.servers.get(&server.name).is_some_and(is_original),

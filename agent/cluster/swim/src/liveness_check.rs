@@ -34,8 +34,6 @@ const UDP_GRACE: Duration = Duration::from_millis(100);
 const CHECKS_MAX: usize = 16;
 /// The most agents in one check: far more than two clusters have servers.
 const AGENTS_MAX: usize = 64;
-/// The tags for a server's [`Standing`] in its ack. No member has them.
-const STANDING_TAGS: [&str; 3] = ["has_leader", "restored", "survivor"];
 
 /// An agent that a check asks.
 #[derive(Debug)]
@@ -202,9 +200,7 @@ impl Swim {
     /// The payload of this agent's ack to a ping over TCP.
     pub(super) fn liveness_answer(&self) -> Vec<u8> {
         let mut tags = self.config.tags.clone();
-        let Standing { has_leader, is_restored, is_survivor } = self.standing;
-        let set = STANDING_TAGS.into_iter().zip([has_leader, is_restored, is_survivor]).filter(|(_, is_set)| *is_set);
-        tags.extend(set.map(|(name, _)| (name.to_owned(), String::new())));
+        tags.extend(self.standing.to_tags());
         to_meta(&tags)
     }
 
@@ -212,8 +208,7 @@ impl Swim {
         let tags = if let PingResponse::Ack(meta) = response { to_tags(meta) } else { BTreeMap::new() };
         let announced = self.cluster_of(&tags);
         let Some((id, ping)) = self.liveness_checks.ping(seq) else { return };
-        let [has_leader, is_restored, is_survivor] = STANDING_TAGS.map(|name| tags.contains_key(name));
-        ping.standing = Standing { has_leader, is_restored, is_survivor };
+        ping.standing = Standing::from_tags(&tags);
         let is_in_other_cluster = matches!(&ping.asked, Asked::Server(it) if announced.as_ref() != Some(&it.cluster));
         ping.tcp = match response {
             PingResponse::Ack([]) => TcpPing::Acked,

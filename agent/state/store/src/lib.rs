@@ -46,6 +46,7 @@ mod status_changes;
 #[cfg(test)]
 mod tests;
 mod txn;
+mod user_writes;
 mod viewer;
 mod weight;
 mod write_results;

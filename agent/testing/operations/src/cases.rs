@@ -50,6 +50,13 @@ pub(crate) const CASES: &[(&str, &str)] = &[
     ),
     // The lost servers return while the recovered one is cut off.
     ("passed", "form s1 s2 s3 c1; kill s2 s3; stop s1; peers s1; start s1; wait 10; silence s1; start s2 s3; wait 40"),
+    // The lost servers are ahead of the recovered one, and keep that until the operator's command.
+    ("passed after advice: set aside", "form s1 s2 s3 c1; kill s1; wait 3; kill s2 s3; peers s1; start s1"),
+    // s1 is recovered by mistake, while the others go on.
+    (
+        "passed after advice: set aside, stop the old cluster",
+        "form s1 s2 s3 c1; silence s1; stop s1; peers s1; start s1; stop s2; wait 12; start s2; wait 70",
+    ),
     // s1 has moved, and has never heard of s4.
     (
         "passed",

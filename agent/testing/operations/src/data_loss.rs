@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::judge::Exemption;
 use crate::perform::Run;
 use crate::programs::{Key, Seen};
-use crate::site::{Role, cluster_of, data_dir, keys_on_disk, keys_set_aside};
+use crate::site::{Role, cluster_of, data_dir, keys_on_disk};
 use crate::steps::{datacenter_of, is_server};
 
 /// Returns the size of a quorum in the Raft configuration that a server last had, or is about to get.
@@ -33,19 +33,41 @@ impl Run {
         for key in keys {
             forfeits.keys.entry(key).or_insert(exemption);
         }
-        forfeits.periods.push(now..Duration::MAX);
+        forfeits.periods.push((now..Duration::MAX, exemption));
         self.may_need_advice = true;
     }
 
-    /// Gives up the keys of a replaced server that the new ones do not start from.
+    /// Gives up the keys of a replaced server whose data the operator discards, unless the new ones start from them.
     pub(crate) fn forfeit_replaced(&mut self, host: &str) {
-        let datacenter = datacenter_of(host);
-        // A server that has joined the recovered ones has set its former data aside.
-        let mut keys = &(&keys_on_disk(&data_dir(host)) | &keys_set_aside(&data_dir(host))) - &self.restored;
-        if !self.restored.is_empty() {
-            keys = &keys - &self.keys_after_following(datacenter);
+        let (earlier, later) = self.keys_of_replaced(host);
+        let exemptions = if self.left_out.contains(host) {
+            [Exemption::PeersFile, Exemption::SetAside]
+        } else {
+            [Exemption::ReplacedCluster, Exemption::ReplacedWhileRunning]
+        };
+        for (exemption, keys) in exemptions.into_iter().zip([earlier, later]) {
+            self.forfeit(datacenter_of(host), exemption, keys);
         }
-        self.forfeit(datacenter, Exemption::ReplacedServers, keys);
+    }
+
+    /// Gives up the keys that stay behind on a replaced server. A `peers.json` discards none that came after it.
+    pub(crate) fn forfeit_abandoned(&mut self, host: &str) {
+        if self.left_out.remove(host) {
+            let (earlier, _) = self.keys_of_replaced(host);
+            self.forfeit(datacenter_of(host), Exemption::PeersFile, earlier);
+        } else {
+            self.forfeit_replaced(host);
+        }
+    }
+
+    /// Returns the keys that only a replaced server may have: those from before the operator's command, and the rest.
+    fn keys_of_replaced(&self, host: &str) -> (BTreeSet<Key>, BTreeSet<Key>) {
+        let mut keys = &keys_on_disk(&data_dir(host)) - &self.restored;
+        if !self.restored.is_empty() {
+            keys = &keys - &self.keys_after_following(datacenter_of(host));
+        }
+        let history = self.programs.history();
+        keys.into_iter().partition(|key| history.acknowledged.get(key).is_none_or(|seen| seen.at <= self.replaced_at))
     }
 
     /// Returns each client's writes from the first one that restored or recovered servers have taken. It must not go
@@ -57,7 +79,7 @@ impl Run {
         let taken: BTreeSet<Key> = new_servers.flat_map(|server| keys_on_disk(&data_dir(&server))).collect();
         let mut followers = BTreeSet::new();
         let mut keys = BTreeSet::new();
-        for (key, Seen { client, at }) in &self.programs.history().acknowledged {
+        for (key, Seen { client, at, .. }) in &self.programs.history().acknowledged {
             if *at > self.replaced_at && taken.contains(key) && !self.restored.contains(key) {
                 followers.insert(client.clone());
             }

@@ -12,6 +12,7 @@ mod data_loss;
 mod draw;
 mod impatient;
 mod judge;
+mod lost_servers;
 mod perform;
 mod programs;
 mod recovery;

@@ -145,6 +145,8 @@ pub(crate) struct Run {
     saved: Option<BTreeSet<Key>>,
     /// The keys that the current servers are starting from, in a snapshot or after a `peers.json`.
     pub restored: BTreeSet<Key>,
+    /// The replaced servers that a `peers.json` has left out.
+    pub left_out: BTreeSet<String>,
     /// The time at which the operator last replaced servers.
     pub replaced_at: Duration,
 }
@@ -175,6 +177,7 @@ pub(crate) fn perform(steps: &Steps) -> Run {
         has_skipped_restore: false,
         saved: None,
         restored: BTreeSet::new(),
+        left_out: BTreeSet::new(),
         replaced_at: Duration::ZERO,
     };
     let ends_with_await = steps.0.last().is_some_and(|last| last.verb == "await");
@@ -602,7 +605,8 @@ impl Run {
         for old in [servers, former].concat() {
             self.site.machine(&old).role = Role::Replaced;
         }
-        self.forfeit(datacenter, Exemption::ReplacedServers, []);
+        self.left_out.retain(|host| datacenter_of(host) != datacenter);
+        self.forfeit(datacenter, Exemption::ReplacedCluster, []);
         for host in hosts {
             if self.site.machines.contains_key(*host) {
                 self.halt(host, Signal::KILL);
@@ -641,7 +645,8 @@ impl Run {
         self.replaced_at = self.programs.now();
         for other in left_out {
             self.site.machine(&other).role = Role::Replaced;
-            self.forfeit(datacenter, Exemption::ReplacedServers, []);
+            self.forfeit(datacenter, Exemption::PeersFile, []);
+            self.left_out.insert(other);
         }
     }
 }

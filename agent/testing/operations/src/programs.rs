@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
-use crate::site::{request, value};
+use crate::site::{cluster_of, request, value};
 use crate::steps::datacenter_of;
 use agent_launcher::Host;
 
@@ -42,6 +42,14 @@ impl fmt::Display for Key {
 pub(crate) struct Seen {
     pub client: String,
     pub at: Duration,
+    /// The ID of the client's cluster, unless that has changed during the program's turn.
+    pub cluster: Option<Vec<u8>>,
+}
+
+impl Seen {
+    pub(crate) fn is_of_same_cluster(&self, other: &Self) -> bool {
+        self.cluster.is_some() && self.cluster == other.cluster
+    }
 }
 
 /// A period in which a session certainly held the lock of its datacenter.
@@ -77,6 +85,8 @@ struct Client {
     programs: Programs,
     name: String,
     host: Arc<Host>,
+    /// The ID of the client's cluster at the start of the turn.
+    cluster: Option<Vec<u8>>,
 }
 
 /// One turn of a program. It ends early if a request fails, or has nothing to record.
@@ -98,13 +108,14 @@ impl Programs {
 
     /// Starts the programs on a host. They run until the simulation ends.
     pub(crate) fn start(&self, name: &str, host: &Arc<Host>) {
-        let client = Client { programs: self.clone(), name: name.to_owned(), host: Arc::clone(host) };
+        let client = Client { programs: self.clone(), name: name.to_owned(), host: Arc::clone(host), cluster: None };
         let programs: [&[Turn]; 2] =
             [&[Client::write], &[Client::read_consistently, Client::read, Client::read_catalog, Client::lock]];
         for turns in programs {
-            let client = client.clone();
+            let mut client = client.clone();
             thread::spawn(move || {
                 for turn in turns.iter().cycle() {
+                    client.cluster = cluster_of(&client.name);
                     turn(&client);
                     sleep(PAUSE);
                 }
@@ -115,7 +126,8 @@ impl Programs {
 
 impl Client {
     fn seen(&self) -> Seen {
-        Seen { client: self.name.clone(), at: self.programs.now() }
+        let cluster = cluster_of(&self.name).filter(|id| Some(id) == self.cluster.as_ref());
+        Seen { client: self.name.clone(), at: self.programs.now(), cluster }
     }
 
     fn write(&self) -> Option<()> {
@@ -125,7 +137,8 @@ impl Client {
             Key(history.keys_total)
         };
         value(&self.host, &format!("PUT /v1/kv/{key}"), "").filter(|answer| *answer == true)?;
-        self.programs.history().acknowledged.insert(key, self.seen());
+        let seen = self.seen();
+        self.programs.history().acknowledged.insert(key, seen);
         Some(())
     }
 
@@ -144,7 +157,8 @@ impl Client {
         let key = *self.programs.history().acknowledged.iter().rfind(|(_, seen)| is_due(seen))?.0;
         let query = if mode == "default" { "" } else { mode };
         request(&self.host, &format!("GET /v1/kv/{key}?{query}"), "").filter(|answer| answer.status == 404)?;
-        self.programs.history().missed.push((key, mode, self.seen()));
+        let seen = self.seen();
+        self.programs.history().missed.push((key, mode, seen));
         Some(())
     }
 
@@ -171,6 +185,7 @@ impl Client {
             sleep(2 * PAUSE);
             let confirmed_at = self.programs.now();
             if value(&self.host, "GET /v1/kv/lock?consistent", "")?[0]["Session"] == session {
+                let acquired = Seen { cluster: self.seen().cluster, ..acquired };
                 self.programs.history().tenures.push(Tenure { acquired, confirmed_at });
             }
         }

@@ -11,7 +11,7 @@ use std::{fmt, fs};
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::judge::{self, Exemption, Failure, Kind};
+use crate::judge::{self, Failure, Kind};
 use crate::perform::Run;
 use crate::programs::{KEY_PREFIX, Key, SERVICE, Seen};
 use crate::site::{Role, address, cluster_of, data_dir, keys_on_disk, remove_directory, request, resolve};
@@ -52,7 +52,7 @@ struct Advice {
 }
 
 /// The operator tries the advice that destroys least first.
-const ADVICE: [Advice; 12] = [
+const ADVICE: [Advice; 13] = [
     Advice { name: "start without the snapshot", text: "cannot start from", follow: start_without_snapshot },
     Advice { name: "join", text: "no server of this client answers, and it does not", follow: join_clients },
     Advice { name: "delete cluster-id", text: "if a firewall stops that", follow: forget_cluster },
@@ -66,6 +66,7 @@ const ADVICE: [Advice; 12] = [
         text: "move the contents of its data directory aside",
         follow: move_data_aside,
     },
+    Advice { name: "move the data aside", text: "run `agent data set-aside` on each", follow: move_data_aside },
     Advice { name: "empty this server", text: "with an empty data directory", follow: empty_server },
     Advice { name: "peers.json", text: "recover with raft/peers.json", follow: recover_with_peers },
     Advice { name: "bootstrap again", text: "start the new ones again with bootstrap_expect", follow: bootstrap_again },
@@ -106,7 +107,7 @@ fn restore_node_id(run: &mut Run, host: &str, line: &str) {
 /// replacing the servers do not count, although an image may bring them back. If these servers are of several clusters,
 /// it prefers one without former servers, and then the one with the newest write.
 fn servers_with_data(run: &Run, datacenter: &str) -> Vec<String> {
-    let is_wanted = |key: &Key| run.forfeits[datacenter].keys.get(key) != Some(&Exemption::ReplacedServers);
+    let is_wanted = |key: &Key| !run.forfeits[datacenter].keys.get(key).is_some_and(|it| it.is_replacement());
     let oldest = |server: &String| keys_on_disk(&data_dir(server)).into_iter().find(is_wanted);
     let mut servers = run.site.servers(datacenter);
     let oldest_of_all = servers.iter().filter_map(oldest).min();
@@ -215,6 +216,7 @@ impl Run {
             self.correct_join_addresses();
             self.await_service().map_err(|it| Failure { kind: Kind::NoRecovery, text: it.to_string() })?;
         }
+        self.bring_back_lost_servers()?;
         self.finish_replacements();
         self.judge_writes()?;
         self.judge_responses()?;
@@ -391,20 +393,21 @@ impl Run {
     /// them.
     fn finish_replacements(&mut self) {
         for host in self.site.with_role(Role::Replaced) {
-            self.forfeit_replaced(&host);
+            self.forfeit_abandoned(&host);
             self.site.machine(&host).role = Role::Outsider;
         }
         for machine in self.site.machines.values_mut() {
             machine.settings["bootstrap_snapshot"].take();
         }
         self.restored.clear();
+        self.left_out.clear();
         self.needs_joins = false;
         self.is_disturbed = false;
         self.may_need_advice = false;
         self.disks_lost = 0;
         let now = self.programs.now();
         let periods = self.forfeits.values_mut().flat_map(|forfeits| &mut forfeits.periods);
-        periods.for_each(|period| period.end = period.end.min(now));
+        periods.for_each(|(period, _)| period.end = period.end.min(now));
     }
 
     /// Returns the programs' keys as an agent lists them.

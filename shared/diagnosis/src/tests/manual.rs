@@ -488,8 +488,8 @@ const LASTING_STATES: &[ConditionRow] = &[
     ),
     (
         Kind::TwoClusters,
-        "`cluster`",
-        "For 10 s, the agent has seen two running clusters at its [join addresses](failures.md#join-addresses), or one besides its own: a [split brain](troubleshooting.md#split-brain).",
+        "`cluster`, `recovery`",
+        "For 10 s, the agent has seen two running clusters at its [join addresses](failures.md#join-addresses), or one besides its own; or a server [has writes that a recovery lacks](failures.md#after-a-recovery): a [split brain](troubleshooting.md#split-brain).",
     ),
     (Kind::Silent, "the polling server", "A live agent leaves four [polls](#collection) unanswered."),
     (

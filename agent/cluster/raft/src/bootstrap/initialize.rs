@@ -101,7 +101,8 @@ impl Initializer {
 
     async fn install_seed(&self, seed: Arc<Store>, membership: Membership) -> Result<(), FormError> {
         let last = Some(LogId::new_term_index(0, seed.restore_index().saturating_sub(1)));
-        let meta = SnapshotMetadata { last, membership: StoredMembership::new(last, membership), at: seed.time() };
+        let membership = StoredMembership::new(last, membership);
+        let meta = SnapshotMetadata { last, membership, at: seed.time(), ..SnapshotMetadata::default() };
         let snapshots = Arc::clone(&self.snapshots);
         // Once this snapshot is written, the cluster exists, even after a crash.
         let body = blocking(move || snapshots.write(&meta, |out| seed.dump(out))).await?;

@@ -5,6 +5,7 @@
 //! Recovery is committed by renaming the new snapshot: before that nothing has changed, after it the configuration is
 //! the new one. The remaining steps are repeated while `peers.json` is still there.
 
+pub(crate) mod lineage;
 pub(crate) mod origin;
 mod peers_file;
 #[cfg(test)]
@@ -99,7 +100,7 @@ impl Recovery {
         let membership = to_membership(&listed, id, name, &old_peers).map_err(|why| refuse(&self.dir, &why))?;
         if let Some(cluster) = machine.cluster_id() {
             let successor = origin::recovered_id(&self.dir, cluster, &old_peers, &listed).await.map_err(io)?;
-            machine.replace_cluster_id(successor);
+            machine.fork(successor, log).await.map_err(io)?;
         }
         machine.replace_membership(StoredMembership::new(Some(last), membership)).await.map_err(io)?;
         // Entries of the old configuration must not be replicated into the new one.

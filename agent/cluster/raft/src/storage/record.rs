@@ -9,6 +9,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use shared_time::WallTime;
 
+use crate::recovery::lineage::Lineage;
 use crate::types::{LogId, Membership, Peer, Proposal, ServerId, StoredMembership, Vote};
 
 /// A record with a valid checksum that does not decode: it was damaged before the checksum was made.
@@ -227,6 +228,8 @@ struct SnapshotMetadataRecord {
     membership_at: Option<LogIdRecord>,
     membership: MembershipRecord,
     at_micros: i64,
+    #[serde(default)]
+    lineage: Option<Lineage>,
 }
 
 /// A snapshot's metadata.
@@ -237,6 +240,7 @@ pub(crate) struct SnapshotMetadata {
     pub(crate) membership: StoredMembership,
     /// The time of the last entry.
     pub(crate) at: WallTime,
+    pub(crate) lineage: Lineage,
 }
 
 pub(crate) fn write_meta(meta: &SnapshotMetadata, into: Vec<u8>) -> Vec<u8> {
@@ -245,6 +249,7 @@ pub(crate) fn write_meta(meta: &SnapshotMetadata, into: Vec<u8>) -> Vec<u8> {
         membership_at: meta.membership.log_id().map(LogIdRecord::from),
         membership: MembershipRecord::from(meta.membership.membership()),
         at_micros: meta.at.micros(),
+        lineage: Some(meta.lineage.clone()),
     };
     encode(&record, into)
 }
@@ -252,5 +257,7 @@ pub(crate) fn write_meta(meta: &SnapshotMetadata, into: Vec<u8>) -> Vec<u8> {
 pub(crate) fn read_meta(encoded: Encoded<'_>) -> Result<SnapshotMetadata, DecodeError> {
     let record: SnapshotMetadataRecord = decode("the head of a snapshot", Legacy::SnapshotMetadata, encoded)?;
     let membership = StoredMembership::new(record.membership_at.map(LogId::from), record.membership.try_into()?);
-    Ok(SnapshotMetadata { last: record.last.map(LogId::from), membership, at: WallTime::from_micros(record.at_micros) })
+    let last = record.last.map(LogId::from);
+    let lineage = record.lineage.unwrap_or_else(|| Lineage::assumed(last, record.at_micros));
+    Ok(SnapshotMetadata { last, membership, at: WallTime::from_micros(record.at_micros), lineage })
 }

@@ -396,6 +396,7 @@ mod tests {
             last: Some(LogId::new_term_index(2, index)),
             membership: StoredMembership::new(Some(LogId::new_term_index(0, 0)), membership),
             at: WallTime::from_micros(3),
+            lineage: crate::Lineage::assumed(Some(LogId::new_term_index(2, index)), 3),
         }
     }
 
@@ -489,12 +490,18 @@ mod tests {
                       7805ad6d656d626572736869705f617482a47465726d00a5696e64657800aa6d656d6265727368697082a7636f6e66696773\
                       9191dc001000000000000000000000000000000001a570656572739183a26964dc0010000000000000000000000000000000\
                       01a46e616d65a36f6e65a761646472657373ad31302e302e302e313a38333030a961745f6d6963726f7303626f6479";
+        let current = "71756f736e61700102000000c964ec44d500000000000000040000000000000085a46c61737482a47465726d02a5696e\
+                       64657805ad6d656d626572736869705f617482a47465726d00a5696e64657800aa6d656d6265727368697082a7636f6e\
+                       666967739191dc001000000000000000000000000000000001a570656572739183a26964dc0010000000000000000000\
+                       00000000000001a46e616d65a36f6e65a761646472657373ad31302e302e302e313a38333030a961745f6d6963726f73\
+                       03a76c696e6561676582aa6c6173745f777269746583a47465726d02a5696e64657805a961745f6d6963726f7303a566\
+                       6f726b7390626f6479";
         let written = snapshots.newest().expect("written").read_chunk(0, usize::MAX).expect("read");
-        assert_eq!(hex::encode(written), tagged);
+        assert_eq!(hex::encode(written), current);
         let positional = "71756f736e61700101000000607b5b313c000000000000000400000000000000\
                           0102050100000101000000000000000000000000000000010100000000000000000000000000000001036f6e650d\
                           31302e302e302e313a3833303006626f6479";
-        for golden in [tagged, positional] {
+        for golden in [current, tagged, positional] {
             let disk = MemoryDisk::default();
             let bytes = hex::decode(golden).expect("hexadecimal");
             disk.create(&name(meta(5).last.as_ref()), 0).expect("created").write_at(0, &bytes).expect("written");

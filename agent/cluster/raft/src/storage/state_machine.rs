@@ -15,14 +15,18 @@ use metrics::{Gauge, Histogram, gauge, histogram};
 use openraft::alias::SnapshotOf;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder, Snapshot};
+use parking_lot::Mutex;
+use shared_events::WritePosition;
 use shared_time::{Moment, WallTime};
 
 use super::entry_time::Applied;
 use super::file::{blocking, is_no_space};
+use super::log::LogStore;
 use super::record::SnapshotMetadata;
 use super::snapshot::{SnapshotFile, Snapshots};
 use crate::OnApplied;
 use crate::lag::LagMeter;
+use crate::recovery::lineage::Lineage;
 use crate::replica_check::checkpoints::ViewRequest;
 use crate::types::{Config, LogId, SnapshotMeta, Stamp, StoredMembership, consul_index, consul_index_of};
 
@@ -41,6 +45,8 @@ pub(crate) struct PublishedStore {
     /// The state from `bootstrap_snapshot` is served until the entry with this index, as Consul counts, is applied.
     seed_until: AtomicU64,
     pub(crate) lag: LagMeter,
+    /// Follows each entry as it is applied, so it may be ahead of `store`.
+    lineage: Mutex<Lineage>,
 }
 
 impl PublishedStore {
@@ -61,6 +67,17 @@ impl PublishedStore {
 
     pub(crate) fn store(&self) -> Arc<Store> {
         self.store.load_full()
+    }
+
+    pub(crate) fn lineage(&self) -> Lineage {
+        self.lineage.lock().clone()
+    }
+
+    /// Returns the last write of a user in the state or in `log`.
+    pub(crate) async fn last_logged_write(&self, log: &LogStore) -> io::Result<WritePosition> {
+        // Consul's index of the last applied entry is openraft's of the next. It is read first, so that none is missed.
+        let unapplied = *self.lag.applied().borrow();
+        self.lineage().last_logged_write(&self.store(), unapplied, log.clone()).await
     }
 
     /// Returns the times of the applied state, from which a leader derives the times of new entries.
@@ -124,9 +141,14 @@ impl StateMachine {
         }
     }
 
-    /// Changes the cluster ID in the state. The change becomes durable with the next snapshot.
-    pub(crate) fn replace_cluster_id(&mut self, id: uuid::Uuid) {
-        self.store.replace_cluster_id(id);
+    /// Makes this the state of the cluster `successor`. The change becomes durable with the next snapshot.
+    pub(crate) async fn fork(&mut self, successor: uuid::Uuid, log: &LogStore) -> io::Result<()> {
+        if let Some(former) = self.cluster_id().filter(|former| *former != successor) {
+            let logged = self.published.last_logged_write(log).await?;
+            self.published.lineage.lock().fork(former, logged);
+            self.store.replace_cluster_id(successor);
+        }
+        Ok(())
     }
 
     pub(crate) fn cluster_id(&self) -> Option<uuid::Uuid> {
@@ -179,7 +201,12 @@ impl StateMachine {
     }
 
     fn builder(&self) -> Builder {
-        let meta = SnapshotMetadata { last: self.last_applied, membership: self.membership.clone(), at: self.at };
+        let meta = SnapshotMetadata {
+            last: self.last_applied,
+            membership: self.membership.clone(),
+            at: self.at,
+            lineage: self.published.lineage(),
+        };
         Builder { store: self.store.clone(), meta, snapshots: Arc::clone(&self.snapshots) }
     }
 }
@@ -212,6 +239,7 @@ impl RaftStateMachine<Config> for StateMachine {
                 EntryPayload::Normal(proposal) => {
                     // Concurrent writes may be appended in another order than that in which they got their times.
                     self.at = self.at.max(proposal.at);
+                    self.published.lineage.lock().follow(&self.store, entry.log_id, &proposal);
                     let index = consul_index(entry.log_id.index);
                     let command = proposal.command.into_command();
                     let weight = self.store.weight_of_command(&command);
@@ -262,6 +290,7 @@ impl RaftStateMachine<Config> for StateMachine {
         self.last_applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         self.at = body.meta.at;
+        *self.published.lineage.lock() = body.meta.lineage.clone();
         self.answer_view_request();
         self.publish(Some(&Changes::everything()));
         tracing::info!(target: "agent.server.raft", "installed the snapshot");

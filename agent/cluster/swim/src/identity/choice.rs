@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::time::Duration;
 
+use shared_events::WritePosition;
 use shared_events::cluster_id::{ClusterId, Kinship};
 use shared_time::Moment;
 
@@ -11,9 +11,6 @@ use super::join_addresses::JoinAddresses;
 use super::rules::{Agent, Decision, Evidence, OtherCluster, PATIENCE, Route, decide};
 use super::{Conflict, Membership, Standing};
 use crate::cluster::{Cluster, Server};
-
-/// A cluster that has had no leader for this long is in an outage, and not just in an election.
-const OUTAGE: Duration = Duration::from_secs(10);
 
 /// A running server, with all that this agent knows about it.
 #[derive(Clone, Debug)]
@@ -40,11 +37,6 @@ pub(crate) struct ClusterChoice {
     pub(crate) addresses: BTreeSet<SocketAddr>,
     /// The last time at which no address was about to be dropped.
     addresses_valid_at: Moment,
-    /// The addresses at which this server has seen an own server since the last outage. Its cluster has gone on
-    /// without any of them that stopped, so their recovery is a mistake, and would discard the writes since.
-    companions: BTreeSet<SocketAddr>,
-    /// The last time at which this server had a leader.
-    led_at: Moment,
     pub(crate) join_addresses: JoinAddresses,
     /// This client has started or moved, and has listed no server of its cluster since.
     pub(crate) expects_servers: bool,
@@ -114,16 +106,6 @@ impl ClusterChoice {
         }
     }
 
-    /// `living` are the addresses of the own servers that gossip lists as alive or suspect.
-    pub(crate) fn remember_companions(&mut self, now: Moment, living: BTreeSet<SocketAddr>, has_leader: bool) {
-        if has_leader {
-            self.led_at = now;
-            self.companions.extend(living);
-        }
-        let is_outage = now.since(self.led_at) >= OUTAGE;
-        self.companions.retain(|address| !is_outage && self.addresses.contains(address));
-    }
-
     /// Applies the rules to the clusters of these running servers. Returns a server of the cluster to join.
     pub(crate) fn choose(&mut self, now: Moment, agent: Agent, running: &[Sighting]) -> Option<Server> {
         if let Agent::Client { is_answered: true, .. } = agent {
@@ -180,6 +162,13 @@ impl ClusterChoice {
         ids.map_or(Kinship::Unrelated, |(own, other)| own.kinship_of(other))
     }
 
+    /// The last write of the own cluster that a server of the recovered `cluster` reports to have.
+    pub(crate) fn inherited_by(&self, cluster: &Cluster, running: &[Sighting]) -> Option<WritePosition> {
+        let Some(Cluster::Id(own)) = &self.own else { return None };
+        let servers = running.iter().filter(|it| it.server.cluster == *cluster);
+        servers.filter_map(|it| it.standing.inherited.get(own).copied()).max_by_key(|write| write.index)
+    }
+
     fn is_candidate(&self, agent: Agent, server: &Server) -> bool {
         match server.cluster {
             Cluster::Consul if self.is_server => false,
@@ -193,7 +182,8 @@ impl ClusterChoice {
     fn describe(&self, now: Moment, cluster: &Cluster, running: &[Sighting]) -> OtherCluster {
         let servers = || running.iter().filter(|it| it.server.cluster == *cluster);
         let met_at = servers().map(|it| it.met_at).min().unwrap_or(now);
-        let is_missed = |address| self.addresses.contains(address) && !self.companions.contains(address);
+        let own_writes = || running.iter().filter(|it| self.is_own(&it.server)).map(|it| it.standing.last_write);
+        let lacks_writes = |inherited: WritePosition| own_writes().any(|write| !inherited.includes(write));
         OtherCluster {
             route: servers().map(|it| self.route_to(now, it)).max().unwrap_or(Route::Unasked),
             kinship: self.kinship_of(cluster),
@@ -203,7 +193,8 @@ impl ClusterChoice {
             // Consul's servers do not say whether they began empty.
             is_restored: *cluster == Cluster::Consul || servers().any(|it| it.standing.is_restored),
             has_taken_over: self.addresses.iter().all(|own| servers().any(|it| it.server.address == *own)),
-            has_survivor: servers().any(|it| it.standing.is_survivor && is_missed(&it.server.address)),
+            has_survivor: servers().any(|it| it.standing.is_survivor && self.addresses.contains(&it.server.address)),
+            lacks_writes: self.inherited_by(cluster, running).is_some_and(lacks_writes),
             is_copy: servers().any(|it| it.is_copy),
             alone_for: now.since(met_at.max(self.answered_at)),
         }

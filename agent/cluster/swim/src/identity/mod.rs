@@ -6,11 +6,15 @@
 pub(crate) mod choice;
 mod join_addresses;
 pub(crate) mod rules;
+mod standing;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
+use shared_events::WritePosition;
+
 pub use self::rules::{Decision, Refusal};
+pub use self::standing::Standing;
 
 /// The cluster of an agent, as it is kept for the next start.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -22,23 +26,14 @@ pub struct Membership {
     pub former_id: Option<String>,
 }
 
-/// A server's report about itself, in its answer to a liveness check.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Standing {
-    pub has_leader: bool,
-    /// The state of its cluster comes from a snapshot archive.
-    pub is_restored: bool,
-    /// Its own data has been recovered with `peers.json`.
-    pub is_survivor: bool,
-}
-
 /// Asks a server with data to set that aside, and to join another cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StartOver {
     /// The gossip address of a server of that cluster.
     pub peer: SocketAddr,
-    /// That cluster is the successor of this server's. Otherwise the server starts over only if its own is unused.
-    pub is_successor: bool,
+    /// Set if that cluster is the successor of this server's: the last write that it has inherited. The server starts
+    /// over only if it has no later one, or else only if its own cluster is unused.
+    pub inherited: Option<WritePosition>,
 }
 
 /// Another running agent, given by its name, that claims to be this one. The texts are advice for the operator.

@@ -41,9 +41,10 @@ pub(crate) struct OtherCluster {
     pub(crate) is_restored: bool,
     /// It has a server at the address of each of the agent's own servers, which therefore cannot return.
     pub(crate) has_taken_over: bool,
-    /// One of its servers was recovered with `peers.json`, at the address of one of the agent's own servers. A
-    /// server counts only those that its cluster has not gone on without.
+    /// One of its servers was recovered with `peers.json`, at the address of one of the agent's own servers.
     pub(crate) has_survivor: bool,
+    /// It was recovered without a write that an answering server of this client has applied.
+    pub(crate) lacks_writes: bool,
     /// One of its servers has run beside the own server that has the same node ID.
     pub(crate) is_copy: bool,
     /// How long it has run while no server of the agent's own cluster answered.
@@ -74,7 +75,7 @@ pub enum Decision {
     Refuse(Refusal),
     /// The agent may join the other cluster later.
     Wait,
-    /// A client moves, and a server with data [starts over](super::StartOver).
+    /// A client moves, and a server with data [starts over](super::StartOver) unless that would lose a write.
     Join,
 }
 
@@ -114,6 +115,7 @@ pub(crate) fn decide(evidence: Evidence) -> Decision {
     let is_replacement = other.is_restored || other.has_taken_over || evidence.is_dev;
     // There is no way back from a recovered cluster, and its `peers.json` may be a mistake until it has elected.
     let once_it_leads = if other.has_leader { Decision::Join } else { Decision::Wait };
+    let continues_own = is_recovered && other.has_survivor && !other.lacks_writes;
     match evidence.agent {
         // Rule 1
         Agent::Server { .. } if other.kinship == Kinship::Successor && other.has_survivor => once_it_leads,
@@ -130,7 +132,7 @@ pub(crate) fn decide(evidence: Evidence) -> Decision {
         // Rule 3
         Agent::NewClient => Decision::Join,
         Agent::Client { is_answered: false, .. } if other.route == Route::Operator => Decision::Join,
-        Agent::Client { is_leaderless: true, .. } if is_recovered && other.has_survivor => once_it_leads,
+        Agent::Client { is_leaderless: true, .. } if continues_own => once_it_leads,
         Agent::Client { is_answered: true, .. } => Decision::Stay,
         Agent::Client { .. } if other.kinship == Kinship::Predecessor => Decision::Refuse(Refusal::Replaced),
         Agent::Client { .. } if is_laptop || !(is_meant || is_namesake) => Decision::Refuse(Refusal::Unasked),
@@ -198,6 +200,7 @@ mod tests {
         (SERVED, "operator", Stay),
         (SERVED, "successor at-address survivor late", Stay),
         (LEADERLESS, "successor at-address survivor one", Join),
+        (LEADERLESS, "successor at-address survivor behind", Stay),
         (LEADERLESS, "sibling at-address survivor one", Join),
         (LEADERLESS, "successor at-address survivor leaderless", Wait),
         (LEADERLESS, "successor at-address late", Stay),
@@ -251,6 +254,7 @@ mod tests {
                 is_restored: has("restored"),
                 has_taken_over: has("same-hosts"),
                 has_survivor: has("survivor"),
+                lacks_writes: has("behind"),
                 is_copy: has("copy"),
                 route: routes.into_iter().find(|(word, _)| has(word)).map_or(Route::Unasked, |(_, route)| route),
                 servers: if has("one") { 1 } else { 3 },

@@ -18,7 +18,7 @@ use super::*;
 use crate::storage::crash_disk::CrashDisk;
 use crate::storage::record::SnapshotMetadata;
 use crate::storage::snapshot::Snapshots;
-use crate::types::{Proposal, ServerId, StoredMembership};
+use crate::types::{Proposal, ServerId};
 
 fn open(disk: &Arc<CrashDisk>) -> LogStore {
     open_with(disk, |text| panic!("the log failed: {text}"))
@@ -202,7 +202,7 @@ fn a_written_snapshot_survives_every_crash() {
             let found = snapshots.newest().and_then(|body| body.meta.last).map_or(0, |id| id.index);
             assert!(found >= written, "snapshot {written} is lost, {found} is there");
             let last = Some(LogId::new_term_index(1, index));
-            let meta = SnapshotMetadata { last, membership: StoredMembership::default(), at: WallTime::default() };
+            let meta = SnapshotMetadata { last, ..SnapshotMetadata::default() };
             let mut after = None;
             let result = snapshots.write(&meta, |out| {
                 out.write_all(&vec![1; 10_000])?;
