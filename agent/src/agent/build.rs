@@ -357,6 +357,7 @@ async fn open_pool(
         membership,
         has_join_addresses: !config.join_lan.retry.is_empty(),
         standing: raft.map(identity::standing),
+        catalog: raft.map(identity::catalog),
         admission: Some(admission),
         pool,
         name,

@@ -13,6 +13,7 @@ use agent_raft::{Lineage, Raft};
 use agent_runtime::atomic_file;
 use agent_runtime::conditions::{self, EXPLAINED};
 use agent_runtime::tasks::Tasks;
+use agent_swim::Catalog;
 use agent_swim::identity::{Decision, Identity, Membership, Standing};
 use futures_util::FutureExt;
 use shared_api::conditions::Kind;
@@ -60,6 +61,18 @@ pub(super) fn standing(raft: &Raft) -> StandingSource {
             inherited: forks.iter().map(|fork| (fork.cluster.to_string(), fork.inherited)).collect(),
         }
     })
+}
+
+pub(super) fn catalog(raft: &Raft) -> Arc<dyn Catalog> {
+    Arc::new(LocalCatalog(raft.clone()))
+}
+
+struct LocalCatalog(Raft);
+
+impl Catalog for LocalCatalog {
+    fn other_owner(&self, name: &str, node_id: &str) -> Option<String> {
+        self.0.store().reserving_address(name, node_id)
+    }
 }
 
 pub(super) fn follow(

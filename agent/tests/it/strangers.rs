@@ -409,6 +409,41 @@ fn a_second_client_with_the_name_or_id_of_another_is_passive_until_that_has_ende
 }
 
 #[test]
+fn a_client_keeps_its_node_from_a_namesake_that_reaches_a_restarted_server_first() {
+    simulate!();
+    for owner_returns in [true, false] {
+        let (mut server, dir) = start("-node=a -server -bootstrap");
+        let flags = format!("-node=web -retry-join={}", server.address);
+        let (owner, _owner_dir) = start(&flags);
+        assert_eq!(owner.put("/v1/agent/service/register", r#"{"Name": "web"}"#).status, 200);
+        let instances = |server: &Agent| server.get("/v1/health/service/web?passing").body;
+        eventually("the service", || instances(&server), |body| body.contains(&owner.address));
+        let session = owner.put("/v1/session/create", "").json()["ID"].as_str().unwrap().to_owned();
+        owner.signal(Signal::STOP);
+        server.stop(Signal::KILL);
+        fs::remove_dir_all(dir.path().join("data/serf")).unwrap();
+        server.restart();
+        let (mut second, _second_dir) = start(&flags);
+        eventually("the refusal", || server.log(), |log| log.contains("which keeps the name"));
+        if !owner_returns {
+            second.put("/v1/agent/service/register", r#"{"Name": "web"}"#);
+            eventually("the service of the second", || instances(&server), |body| body.contains(&second.address));
+            owner.signal(Signal::KILL);
+            continue;
+        }
+        std::thread::sleep(Duration::from_secs(2));
+        owner.signal(Signal::CONT);
+        eventually("the advice", || second.log(), |log| log.contains("which therefore registers nothing"));
+        second.stop(Signal::TERM);
+        let is_unharmed = || {
+            let has_session = server.get(&format!("/v1/session/info/{session}")).body.contains(&session);
+            has_session && instances(&server).contains(&owner.address)
+        };
+        throughout(Duration::from_secs(90), "the owner", is_unharmed, |is_unharmed| *is_unharmed);
+    }
+}
+
+#[test]
 fn survivors_at_new_addresses_are_one_cluster_after_a_mistaken_peers_file_is_corrected() {
     simulate!();
     let mut cluster = Cluster::launch(&[3, 3, 3]);

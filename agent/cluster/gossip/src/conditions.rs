@@ -75,6 +75,7 @@ pub(super) fn note_strangers(before: &BTreeMap<String, String>, now: &BTreeMap<S
 pub(super) fn kind_of(rejection: &Rejection) -> Option<Kind> {
     match rejection {
         Rejection::OwnNodeId { .. } | Rejection::NodeIdInUse { .. } => Some(Kind::NodeIdConflict),
+        Rejection::NameReserved { .. } => Some(Kind::NodeNameConflict),
         Rejection::WrongDatacenter { .. } => Some(Kind::WrongDatacenter),
         _ => None,
     }

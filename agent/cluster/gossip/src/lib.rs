@@ -106,6 +106,8 @@ pub struct Options {
     pub has_join_addresses: bool,
     /// `None` on a client.
     pub standing: Option<StandingSource>,
+    /// `None` on a client.
+    pub catalog: Option<Arc<dyn agent_swim::Catalog>>,
     /// Stores the members for the next start.
     pub snapshot: Option<snapshot::Options>,
 }
@@ -319,6 +321,9 @@ fn new_swim(options: &Options, advertised: SocketAddr, clocks: Clocks) -> (Swim,
     let mut swim = Swim::new(config, clock::now(), seed, &mut output);
     if let Some(policy) = &options.admission {
         swim.set_admission_policy(policy.clone());
+    }
+    if let Some(catalog) = &options.catalog {
+        swim.set_catalog(Arc::clone(catalog));
     }
     swim.start_identity(clock::now(), options.membership.clone(), options.has_join_addresses, &mut output);
     swim.restore_clocks(clocks.member, clocks.event, clocks.query);

@@ -26,6 +26,7 @@ fn options(name: &str) -> Options {
         membership: None,
         has_join_addresses: false,
         standing: None,
+        catalog: None,
         snapshot: None,
     }
 }

@@ -47,6 +47,8 @@ pub enum Rejection {
     OwnNodeId { name: String, id: String },
     #[error("Member '{name}' has conflicting node ID '{id}' with member '{holder}'")]
     NodeIdInUse { name: String, id: String, holder: String },
+    #[error("Member '{name}' has another node ID than the healthy node of that name at {owner}, which keeps the name")]
+    NameReserved { name: String, owner: String },
     #[error("Member '{name}' part of wrong datacenter '{datacenter}'")]
     WrongDatacenter { name: String, datacenter: String },
     #[error("Member '{name}' part of wrong segment '{segment}' (expected '')")]
@@ -193,7 +195,8 @@ impl Swim {
         if self.members.get(alive.node).is_some_and(|member| *member.meta == *alive.meta) {
             return true;
         }
-        let outcome = policy.check(alive.node, &to_tags(alive.meta));
+        let tags = to_tags(alive.meta);
+        let outcome = policy.check(alive.node, &tags).and_then(|()| self.check_catalog(alive, &tags));
         if !self.admits_cluster(now, alive) {
             return false;
         }
@@ -306,6 +309,7 @@ impl Rejection {
         match self {
             Self::OwnNodeId { name, .. }
             | Self::NodeIdInUse { name, .. }
+            | Self::NameReserved { name, .. }
             | Self::WrongDatacenter { name, .. }
             | Self::WrongSegment { name, .. }
             | Self::NotAServer { name }

@@ -34,8 +34,8 @@ impl Swim {
         if self.leave_phase.is_leaving() {
             return;
         }
-        // The pool would take the leave of a passive agent for that of the other one with its name.
-        if self.is_passive() {
+        // The pool would take this leave for that of the other agent.
+        if self.may_lack_name() {
             return self.finish_leave(out);
         }
         self.leave_phase = LeavePhase::BroadcastingIntent;

@@ -82,6 +82,7 @@ use timing::Timing;
 use user_event::{FireEventRefusal, UserEvent};
 
 pub use self::join::JoinCause;
+pub use self::name_conflict::Catalog;
 pub use self::push_pull::PushPullError;
 
 /// memberlist's protocol versions min, max and current, then serf's.

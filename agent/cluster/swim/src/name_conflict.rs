@@ -2,11 +2,16 @@
 //!
 //! The member that is listed keeps them, and the newcomer is passive. After a while it asks the pool who owns its name,
 //! and has to stop if it loses that vote, unless it is a server with state.
+//!
+//! A server that has just started lists nobody, so there the catalog decides who keeps a name.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
+use shared_events::consul_server::is_client;
 use shared_events::{MemberEvent, MemberReport, MemberStatus, NameHolder, Pool};
 use shared_time::Moment;
 
@@ -34,6 +39,28 @@ const MOVED_PUSH_PULL_SPEEDUP: u32 = 10;
 pub(super) const VOTE_AFTER: Duration = Duration::from_secs(60);
 /// Limit on remembered reports.
 const REPORTED_MAX: usize = 64;
+
+/// A server's view of the catalog.
+pub trait Catalog: Send + Sync {
+    /// Returns the address of the healthy node that has this name and another ID.
+    fn other_owner(&self, name: &str, node_id: &str) -> Option<String>;
+}
+
+impl fmt::Debug for dyn Catalog {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Catalog")
+    }
+}
+
+/// What the states of peers have shown of this agent since its start.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Listing {
+    #[default]
+    Unknown,
+    /// No peer has listed this client, although it has joined. A server may keep the name for another agent.
+    LeftOut,
+    Listed,
+}
 
 /// Our record of the member that has the name, as serf encodes it; nil when there is none.
 pub(super) fn write_name_holder(member: Option<&Member>) -> Vec<u8> {
@@ -101,6 +128,11 @@ pub(super) struct NameConflicts {
     is_copy: bool,
     /// The agent because of which this one is passive.
     claimant: Option<(Name, SocketAddr)>,
+    /// The last sign of life of that agent, if this is a client and that one has another node ID. It may only be
+    /// restarting, so this client does not claim the name for the time in which the pool keeps that of a failed member.
+    owner_seen_at: Option<Moment>,
+    listing: Listing,
+    catalog: Option<Arc<dyn Catalog>>,
 }
 
 impl NameConflicts {
@@ -118,6 +150,22 @@ impl NameConflicts {
 }
 
 impl Swim {
+    pub fn set_catalog(&mut self, catalog: Arc<dyn Catalog>) {
+        self.name_conflicts.catalog = Some(catalog);
+    }
+
+    /// Refuses an unlisted client whose name the catalog has for another host. The leader removes that node if its agent
+    /// does not join. Servers are exempt, since those of a restore have the names of the former ones.
+    pub(super) fn check_catalog(&self, alive: &Alive<'_>, tags: &BTreeMap<String, String>) -> Result<(), Rejection> {
+        let is_new_client = is_client(tags) && !self.members.contains_key(alive.node);
+        let catalog = self.name_conflicts.catalog.as_ref().filter(|_| is_new_client);
+        let owner = catalog.zip(tags.get("id")).and_then(|(catalog, id)| catalog.other_owner(alive.node, id));
+        match owner.filter(|owner| owner.parse() != Ok(alive.address.ip())) {
+            Some(owner) => Err(Rejection::NameReserved { name: alive.node.to_owned(), owner }),
+            None => Ok(()),
+        }
+    }
+
     /// Looks in a peer's state for another running agent with this agent's name or node ID, if this agent is the
     /// newcomer. The error ends a preflight: Consul's leader would give the node of that ID to this agent.
     pub(super) fn check_claims(
@@ -132,9 +180,12 @@ impl Swim {
             self.report_used_node_id(now, sender, out);
             return Ok(());
         }
+        if self.admission.policy.is_none() {
+            return Ok(());
+        }
+        self.note_listing(now, members, exchange);
         let is_passive = self.is_passive();
-        let is_newcomer = is_passive || !self.has_live_peers() || matches!(exchange, Exchange::OwnPreflight { .. });
-        if !is_newcomer || self.admission.policy.is_none() {
+        if !self.may_lack_name() && self.has_live_peers() && !matches!(exchange, Exchange::OwnPreflight { .. }) {
             return Ok(());
         }
         let is_other = |(alive, state): &&(Alive<'_>, State)| {
@@ -145,15 +196,25 @@ impl Swim {
         };
         let others = members.iter().filter(is_other).count();
         let of_node: Vec<_> = members.iter().filter(|(alive, _)| self.claims_own_node(alive)).collect();
-        let listed = of_node.iter().copied().find(is_other).map(|(alive, _)| (Name::from(alive.node), alive.address));
+        let listed = of_node.iter().copied().find(is_other).map(|(alive, _)| alive);
+        let is_namesake =
+            |alive| !self.is_server() && self.members.get(&self.me).is_some_and(|us| !is_same_node(us, alive));
+        let has_owner = listed.map_or(self.withholds_name(), is_namesake);
+        let listed = listed.map(|alive| (Name::from(alive.node), alive.address));
         let is_running = |(_, address): &_| liveness.is_some_and(|it| it.running_claimants.contains(address));
         let known = self.name_conflicts.claimant.clone().filter(is_running);
         if is_passive {
             self.hasten_push_pull(now);
         }
         let Some((name, address)) = listed.or(known) else {
-            // A peer without any record of the node may just have started.
-            if !of_node.is_empty() {
+            let has_ended = match self.name_conflicts.owner_seen_at {
+                Some(_) if of_node.iter().any(|(alive, _)| alive.address == self.config.address) => true,
+                Some(at) => now.since(at) >= self.config.timing.dead_node_reclaim_time,
+                // A peer without any record of the node may just have started.
+                None => !of_node.is_empty(),
+            };
+            if has_ended {
+                self.name_conflicts.owner_seen_at = None;
                 self.name_conflicts.claimant = None;
                 self.choice.conflict.take_if(|_| is_passive);
             }
@@ -162,6 +223,7 @@ impl Swim {
         // A claim counts only if a pool backs it. Otherwise a newcomer could make an only server passive.
         if others > 1 {
             self.name_conflicts.claimant = Some((Name::clone(&name), address));
+            self.name_conflicts.owner_seen_at = has_owner.then_some(now);
             self.choice.conflict.get_or_insert_with(|| Conflict::Passive(format!("{name}@{}", address.ip())));
             self.hasten_push_pull(now);
         }
@@ -173,7 +235,29 @@ impl Swim {
         }
     }
 
-    pub(super) fn is_passive(&self) -> bool {
+    fn note_listing(&mut self, now: Moment, members: &[(Alive<'_>, State)], exchange: Exchange) {
+        let listed_at = members.iter().find(|(alive, _)| alive.node == &*self.me).map(|(alive, _)| alive.address);
+        let is_left_out = listed_at.is_none() && exchange == Exchange::AntiEntropy && !self.is_server();
+        let listing = &mut self.name_conflicts.listing;
+        if listed_at == Some(self.config.address) {
+            *listing = Listing::Listed;
+        } else if is_left_out && *listing != Listing::Listed {
+            *listing = Listing::LeftOut;
+            self.hasten_push_pull(now);
+        }
+    }
+
+    /// Whether the pool may have another agent under this one's name.
+    pub(super) fn may_lack_name(&self) -> bool {
+        self.is_passive() || self.name_conflicts.listing == Listing::LeftOut
+    }
+
+    /// Whether this agent keeps its own record out of gossip, except in a join.
+    pub(super) fn withholds_name(&self) -> bool {
+        self.name_conflicts.owner_seen_at.is_some()
+    }
+
+    fn is_passive(&self) -> bool {
         matches!(self.choice.conflict, Some(Conflict::Passive(_)))
     }
 

@@ -113,6 +113,7 @@ impl Swim {
             .members
             .values()
             .filter(|member| !member.is_tombstone)
+            .filter(|member| join || member.name != self.me || !self.withholds_name())
             // A hidden server of another cluster is sent as dead: no peer adds a dead member, and the server can still
             // refute the record once its data directory has been emptied.
             .map(|member| (member.to_alive(), if member.is_hidden { State::Dead } else { member.state }))

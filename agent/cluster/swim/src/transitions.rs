@@ -380,6 +380,10 @@ impl Swim {
 
     /// Broadcasts an alive message with a higher incarnation than the accusation.
     fn refute(&mut self, accused: u32, accuser: Option<&str>, out: &mut Output) {
+        // The accusation is against the owner of the name.
+        if self.withholds_name() {
+            return;
+        }
         self.awareness.change(1);
         self.announce_alive(accused, out);
         self.notify_member(&self.me, self.provenance(accuser), MemberEvent::Refuted, out);

@@ -63,7 +63,7 @@ use uuid::Uuid;
 pub use self::catalog::{SERF_HEALTH, SERVER_SERVICE};
 pub use self::changes::{Changes, Topic};
 pub use self::command::FORMAT;
-use self::command::{AssignClusterId, Command, Outcome, WriteId};
+use self::command::{AssignClusterId, Command, NodeFields, Outcome, WriteId};
 pub use self::digest::Digest;
 pub use self::expansion::TooLarge;
 use self::log_position::LogPosition;
@@ -226,6 +226,12 @@ impl Store {
     /// The name of a node as it was registered.
     pub fn node_name(&self, name: &str) -> Option<&str> {
         Some(&self.catalog.nodes.get(&*name::fold(name))?.node.fields.name)
+    }
+
+    /// The address of the node that keeps this name from a node with this ID.
+    pub fn reserving_address(&self, name: &str, id: &str) -> Option<String> {
+        let node = NodeFields { name: name.to_owned(), id: id.to_owned(), ..NodeFields::default() };
+        self.catalog.validate_node_name(&node, &name::fold(name)).err().map(|reserved| reserved.holder.address)
     }
 
     pub fn node_name_by_id(&self, id: &str) -> Option<&str> {

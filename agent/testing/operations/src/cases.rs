@@ -141,6 +141,13 @@ pub(crate) const CASES: &[(&str, &str)] = &[
         "form s1 s2 s3 c1; power-cut s1 s2 s3; wait 10; clone c1 x1 same-name; wait 6; rename s1; start s1; wait 2.5; \
          stop x1; start s2; wait 3",
     ),
+    // The clone reaches servers that list nobody before the original does.
+    (
+        "passed",
+        "form s1 c1 no-join; clone c1 x1 same-name; wait 5; kill s1; rename s1; wait 0.6; start s1; wait 3; interrupt x1",
+    ),
+    // The original leaves and returns while the clone waits for its name.
+    ("passed", "form s1 s2 s3 c1; clone c1 x1 same-name; wait 5; stop c1; wait 8; start c1; wait 70"),
     ("passed", "form s1 c1; kill s1; dev x1 c1; wait 6; start s1"),
     ("passed", "form s1 s2 s3 c1; kill s1 s2 s3; dev x1 c1; wait 6; start s1 s2 s3"),
     ("passed", "form s1 c1; kill s1; dev x1 c1; wait 0.5; start s1; wait 20; kill x1"),

@@ -93,6 +93,7 @@ static SERVER: LazyLock<(tokio::runtime::Runtime, Tasks, agent_consul_rpc::Conte
         membership: None,
         has_join_addresses: false,
         standing: None,
+        catalog: None,
         snapshot: None,
         keyring_file: None,
         serf_events: mpsc::channel(1).0,

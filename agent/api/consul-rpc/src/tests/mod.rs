@@ -61,6 +61,7 @@ impl Fixture {
             membership: None,
             has_join_addresses: false,
             standing: None,
+            catalog: None,
             snapshot: None,
             keyring_file: None,
             serf_events: mpsc::channel(1).0,

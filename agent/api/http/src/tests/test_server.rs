@@ -149,6 +149,7 @@ async fn pool(name: &str, pool: Pool, serf_events: mpsc::Sender<SerfEvent>, task
         membership: None,
         has_join_addresses: false,
         standing: None,
+        catalog: None,
         snapshot: None,
         keyring_file: None,
         serf_events,
