@@ -59,8 +59,16 @@ BEFORE_HISTORY = BEFORE_LOGIN | {"dec76bf"}
 HISTORY_REQUESTS = [("one", "/v1/kv-history/kept/?recurse"), ("one", "/v1/kv-history/kept/?recurse&view=deleted")]
 # The releases before 0.4.0, whose clusters have no ID.
 BEFORE_CLUSTER_ID = BEFORE_HISTORY | {"4ff89a7"}
-# Fields that are not compared, because a start of the agents changes them.
-VOLATILE = {"ModifyIndex", "Output", "NumNodes", "RaftIndex"}
+# The releases before 0.8.0, which have no trash. It belongs to the servers, so a backup lacks these answers.
+BEFORE_TRASH = BEFORE_CLUSTER_ID | {"90d5b23", "9ea024a", "6e1a9ed", "e909cf1"}
+TRASH_REQUESTS = [
+    ("edge", "/v1/kv-history/trashed/?recurse"),
+    ("edge", "/v1/kv-history/trashed/snapshot/a"),
+    ("edge", "/v1/kv-history/trashed/log/a"),
+    ("edge", "/v1/kv-restore/trashed/?recurse&to-index=1"),
+]
+# Fields that are not compared, because a start of the agents changes them, or they depend on the server's own trash.
+VOLATILE = {"ModifyIndex", "Output", "NumNodes", "RaftIndex", "PreviewIndex", "Trash", "InTrash"}
 
 
 class ReleaseCluster(Cluster):
@@ -74,6 +82,7 @@ class ReleaseCluster(Cluster):
         self.token = None if self.is_first_release else ROOT
         self.has_login = release not in BEFORE_LOGIN
         self.has_history = release not in BEFORE_HISTORY
+        self.has_trash = release not in BEFORE_TRASH
         self.has_cluster_id = release not in BEFORE_CLUSTER_ID
 
     def form(self) -> None:
@@ -104,6 +113,8 @@ class ReleaseCluster(Cluster):
             requests = requests + LOGIN_REQUESTS
         if self.has_history:
             requests = requests + HISTORY_REQUESTS
+        if self.has_trash:
+            requests = requests + TRASH_REQUESTS
         answers = {f"{name} {path}": strip(self.answer(name, path)) for name, path in requests}
         if self.has_cluster_id:
             answers |= {f"{name} cluster-id": self.cluster_ids(name) for name in HOSTS}
@@ -258,11 +269,20 @@ def fill_history(cluster: Cluster, part: str) -> None:
     cluster.put("kv-purge/kept/secret")
 
 
+def fill_trash(cluster: Cluster, part: str) -> None:
+    """Deletes a folder without a history, and purges one of its keys."""
+    for key in ("a", "b/c", "secret"):
+        cluster.put(f"kv/trashed/{part}/{key}?flags=5", bytes(range(256)))
+    cluster.call("DELETE", f"kv/trashed/{part}/?recurse", host="edge")
+    cluster.put(f"kv-purge/trashed/{part}/secret")
+
+
 def fill_part(cluster: Cluster, part: str) -> None:
     """Runs before and after the Raft snapshot, so that each kind of record is in the snapshot and in the log."""
     fill_later_kinds(cluster, part)
     fill_login(cluster, part)
     fill_history(cluster, part)
+    fill_trash(cluster, part)
 
 
 def fill(cluster: ReleaseCluster) -> None:

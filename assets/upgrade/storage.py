@@ -16,7 +16,7 @@ from typing import Any
 from upgrade import export
 from upgrade.counters import FOLDER, Counter
 from upgrade.replicas import mismatches
-from upgrade.state import FIRST_RELEASE, HOSTS, ROOT, SERVERS, ReleaseCluster, fill
+from upgrade.state import FIRST_RELEASE, HOSTS, ROOT, SERVERS, TRASH_REQUESTS, ReleaseCluster, fill
 
 # The limit of each wait for a started program: checks and anti-entropy need a moment after a start.
 SETTLE_S = 20
@@ -113,7 +113,10 @@ def check(agent: str, console: str, release: Path) -> Iterator[str | None]:
     yield from found
     if release.name != FIRST_RELEASE:
         replicated = {request: was for request, was in before.items() if request.split()[1].startswith(REPLICATED)}
+        for name, path in TRASH_REQUESTS:
+            replicated.pop(f"{name} {path}", None)
         with ReleaseCluster(agent, release.name) as cluster:
+            cluster.has_trash = False
             cluster.form()
             cluster.put("snapshot", (release / "backup.snap").read_bytes())
             after = cluster.eventually("answers", cluster.answers)
