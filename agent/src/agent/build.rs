@@ -21,12 +21,13 @@ use agent_runtime::connection_limit::ConnectionLimit;
 use agent_runtime::sockets::Listeners;
 use agent_runtime::tasks::Tasks;
 use agent_runtime::{clock, conditions, sockets};
-use agent_snapshots::{Backups, StateKeeper};
+use agent_snapshots::Backups;
 use agent_store::command::AutopilotFields;
 use agent_stream::{Bus, Relay, Sources, pump, session_events};
 use agent_swim::admission::AdmissionPolicy;
 use agent_swim::identity::StartOver;
 use agent_swim::timing::Timing;
+use agent_undo::Keeper;
 use agent_user_events::filter::Service;
 use agent_user_events::{UserEvents, remote_exec};
 use agent_watch::Watches as ConfiguredWatches;
@@ -115,7 +116,7 @@ pub(super) async fn build(start: &StartContext, seed: Option<Seed>, tasks: &Task
     let watches = Watches::new();
     let pool = rpc_pool(start, &engines);
     let (on_applied, session_notices) = session_events::observe(watches.on_applied());
-    let (on_applied, state_keeper) = keep_replaced_states(on_applied);
+    let (on_applied, undo) = keep_for_undo(config, on_applied);
     let raft = open_raft(start, seed, pool.clone(), &engines, raft_notices, on_applied).await?;
     unset_acls::check(config, raft.as_ref().is_some_and(|raft| raft.store().has_bootstrapped_acls()))?;
     let wan = open_wan(start, raft.as_ref(), &engines, member_notices.clone()).await?;
@@ -128,7 +129,7 @@ pub(super) async fn build(start: &StartContext, seed: Option<Seed>, tasks: &Task
     let backend = federation::start(config, backend, &pool, &lan, wan.as_ref(), &workers);
     unset_acls::inherit(config, access_settings(config)?, &backend, &lan);
     if let Some(server) = backend.local_server() {
-        state_keeper.start(server, &config.node_name, &workers);
+        undo.start(server, &workers);
     }
     auto_encrypt::start(start, &pool, &lan, &backend, &workers);
     let bootstrap = raft.as_ref().map(|raft| bootstrap_coordinator(start, raft, pool.clone(), &lan, &workers));
@@ -180,8 +181,8 @@ pub(super) async fn build(start: &StartContext, seed: Option<Seed>, tasks: &Task
 }
 
 /// Adds a keeper to Raft's callback. It is no observer of the server, which exists only after Raft has replayed its log.
-fn keep_replaced_states(next: OnApplied) -> (OnApplied, StateKeeper) {
-    let keeper = StateKeeper::default();
+fn keep_for_undo(config: &Config, next: OnApplied) -> (OnApplied, Keeper) {
+    let keeper = Keeper::open(&config.node_name, config.cluster_dir().filter(|_| config.server).as_deref());
     let observer = keeper.clone();
     let on_applied: OnApplied = Arc::new(move |store, changes| {
         observer.observe(store, changes);

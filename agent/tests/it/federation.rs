@@ -231,7 +231,10 @@ fn a_secondary_shares_the_tokens_of_its_primary_and_has_logins() {
     let primary = ours(dir.path(), "dc1", None);
     let secondary = ours(dir.path(), "dc2", Some(&primary.address));
     share_tokens(&primary.http(), &secondary.http());
+    let kept = || crate::replaced_state::kept_files(&dir.path().join("dc2"));
+    assert_eq!(kept().len(), 0, "a revocation is no reason to keep a state");
     follow_a_restore(dir.path(), &primary.http(), &secondary.http());
+    eventually("the state from before the primary went back", kept, |files| files.len() == 1);
     whole_life(&secondary.http());
     let status = || as_root(&secondary.http(), "GET /v1/acl/replication", NONE)["ReplicatedTokenIndex"].as_u64();
     let newest = || primary.get(&format!("/v1/acl/tokens?token={ROOT}")).index();

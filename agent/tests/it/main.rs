@@ -88,6 +88,7 @@ mod tls;
 mod token_outages;
 mod top;
 mod trailing;
+mod undo_room;
 mod unset_acls;
 mod watches;
 mod web;

@@ -29,7 +29,7 @@ fn advised_file(advice: &str) -> PathBuf {
     advice.split_once("agent snapshot restore ").unwrap_or_else(|| panic!("{advice}")).1.trim().into()
 }
 
-fn kept_files(home: &Path) -> Vec<PathBuf> {
+pub(crate) fn kept_files(home: &Path) -> Vec<PathBuf> {
     let all = fs::read_dir(home.join("data")).unwrap().map(|entry| entry.unwrap().path());
     all.filter(|path| path.file_name().unwrap().to_str().unwrap().starts_with("before-restore")).collect()
 }
@@ -55,8 +55,13 @@ fn the_restore_of_another_clusters_snapshot_is_undone_by_the_printed_command() {
     cluster.succeed(client, "PUT /v1/kv/production", "1");
     let operator = cluster.succeed(client, "PUT /v1/acl/token", r#"{"Policies": [{"Name": "global-management"}]}"#);
     let operator = operator["SecretID"].as_str().unwrap();
+    // The client asks any server for the token.
+    let status =
+        |at| cluster.ask_as(operator, at, "GET /v1/kv/production?stale", "", Duration::from_secs(60)).unwrap().status;
+    eventually("the token on all servers", || [0, 1, 2].map(status), |statuses| *statuses == [200; 3]);
     let restore = |at: usize, token: &str, file: &Path| {
-        cluster.lan.hosts[at].within(|| snapshot(Production::HTTP, token, "restore", file)).unwrap()
+        let restored = cluster.lan.hosts[at].within(|| snapshot(Production::HTTP, token, "restore", file));
+        restored.unwrap_or_else(|error| panic!("{file:?} at s{at}: {error}"))
     };
     let keys = |token: &str| {
         let answer = cluster.ask_as(token, client, "GET /v1/kv/?keys", "", Duration::from_secs(60)).unwrap();
@@ -72,12 +77,13 @@ fn the_restore_of_another_clusters_snapshot_is_undone_by_the_printed_command() {
     let home = kept.ancestors().nth(2).unwrap();
     assert!(home.ends_with(format!("s{server}")), "{advice}");
 
-    let next = advised_file(&restore(server, STAGING_TOKEN, &kept));
+    // The same mistake again must not cost the original state.
+    restore(client, STAGING_TOKEN, &staging);
+    restore(server, STAGING_TOKEN, &kept);
     assert_eq!(keys(operator), Some(serde_json::json!(["production"])));
     for at in 0..3 {
         let home = home.with_file_name(format!("s{at}"));
-        let only_next = [home.join("data").join(next.file_name().unwrap())];
-        eventually("one file on each server", || kept_files(&home), |files| *files == only_next);
+        eventually("three files on each server", || kept_files(&home), |files| files.len() == 3);
     }
 }
 

@@ -25,6 +25,7 @@ use crate::scope::label;
 #[derive(Debug)]
 pub struct Objects<'a> {
     client: &'a Client,
+    keys: Keys<'a>,
     /// Has the body of each object that the plan writes.
     bodies: BTreeMap<Name, Fields>,
     altered: Mutex<Vec<Name>>,
@@ -37,7 +38,7 @@ impl Store for Objects<'_> {
         async move {
             match single_object(steps) {
                 Some((object, step)) => Ok(state_of(step, self.find(object, step).await?)),
-                None => Keys(self.client).read(steps).await,
+                None => self.keys.read(steps).await,
             }
         }
         .boxed()
@@ -46,7 +47,7 @@ impl Store for Objects<'_> {
     fn write<'a>(&'a self, steps: &'a [Step]) -> BoxFuture<'a, Result<State, WriteError>> {
         self.last_count.store(steps.len(), Ordering::Relaxed);
         async move {
-            let Some((object, step)) = single_object(steps) else { return Keys(self.client).write(steps).await };
+            let Some((object, step)) = single_object(steps) else { return self.keys.write(steps).await };
             let response =
                 self.send(object, step).await.map_err(|error| WriteError::of_object(error, &label(&step.name)))?;
             let stored = response.map(|fields| current::to_stored(step.name.kind, &fields)).transpose();
@@ -62,7 +63,7 @@ impl Store for Objects<'_> {
 
 impl<'a> Objects<'a> {
     pub(crate) fn new(client: &'a Client, bodies: BTreeMap<Name, Fields>) -> Self {
-        Self { client, bodies, altered: Mutex::default(), last_count: AtomicUsize::default() }
+        Self { client, keys: Keys::new(client), bodies, altered: Mutex::default(), last_count: AtomicUsize::default() }
     }
 
     /// After a failure, the steps that the cluster has refused although nobody has changed their objects.

@@ -235,6 +235,7 @@ fn the_file_of_kv_export_is_pruned_only_in_a_named_folder() {
     check(&agent, &file, "plan", 2, &["+ key app/url", "flags: 0, then 3", "+ new"]);
     check(&agent, &file, "plan --prune", 1, &["--folder"]);
     check(&agent, &file, "apply --yes --prune --folder=app", 0, &["- key app/old", "2 of 2"]);
+    assert_eq!(agent.get("kv-restore/app/?recurse=true").expect("a preview")["Changes"][0]["Key"], "app/old");
     assert_eq!(
         ["app/url", "app/old", "other"].map(|key| agent.value(key)),
         [Some("new".into()), None, Some("x".into())]

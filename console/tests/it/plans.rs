@@ -68,6 +68,18 @@ fn interrupted_move_has_each_key_once_and_its_repetition_does_only_the_rest() {
 }
 
 #[test]
+fn the_trash_has_the_transactions_of_a_plan_as_one_deletion() {
+    simulate!();
+    let agent = DevAgent::start("");
+    let set = |at| json!({"KV": {"Verb": "set", "Key": format!("old/{}/{at}", at % 3), "Value": "eA=="}});
+    agent.put("txn", &json!((0..100).map(set).collect::<Vec<_>>()).to_string());
+    let planned = propose(&agent.address, Intent::Delete(vec!["old/".into()]), None).expect("a plan");
+    assert!(run(&agent.address, &planned, 9).1.ends_with("deleted: 100; transactions: 2"));
+    agent.put("kv-restore/old/?recurse=true", "");
+    assert_eq!(count(&agent, "old/"), 100);
+}
+
+#[test]
 fn value_that_fits_into_no_transaction_is_moved_and_moved_back() {
     simulate!();
     let agent = DevAgent::start("");

@@ -72,7 +72,7 @@ impl World {
     async fn set(&self, wanted: Wanted) {
         let plan = Plan::between(&self.state().await, wanted);
         if !plan.is_empty() {
-            Keys(&self.client).write(&plan.steps).await.expect("a write");
+            Keys::new(&self.client).write(&plan.steps).await.expect("a write");
         }
     }
 
@@ -115,7 +115,7 @@ impl World {
 
 impl Store for World {
     fn read<'a>(&'a self, steps: &'a [Step]) -> BoxFuture<'a, Result<State, JobError>> {
-        async move { Keys(&self.client).read(steps).await }.boxed()
+        async move { Keys::new(&self.client).read(steps).await }.boxed()
     }
 
     fn write<'a>(&'a self, steps: &'a [Step]) -> BoxFuture<'a, Result<State, WriteError>> {
@@ -129,7 +129,7 @@ impl Store for World {
             if self.chance(0.1) && steps.iter().all(|step| step.is_expected(&current)) {
                 return Err(lost());
             }
-            let written = Keys(&self.client).write(steps).await?;
+            let written = Keys::new(&self.client).write(steps).await?;
             if self.chance(0.2) {
                 self.interfere(false).await;
                 return Err(lost());

@@ -7,11 +7,20 @@ use serde::{Deserialize, Serialize};
 use shared_time::WallTime;
 
 use crate::encoding::{binary, is_default, nanoseconds};
+use crate::trash::{Missing, Report};
 
 /// The paths of the history endpoints. A key or a prefix is appended to each.
 pub const HISTORY_PATH: &str = "/v1/kv-history/";
 pub const PURGE_PATH: &str = "/v1/kv-purge/";
 pub const RESTORE_PATH: &str = "/v1/kv-restore/";
+
+/// The most that a server's trash takes of its disk: the size of the largest state that can be restored.
+pub const TRASH_BYTES_MAX: u64 = 4 << 30;
+
+/// The size limit of the list of changes in a restore's plan, because the plan must fit into one message.
+const LISTED_BYTES_MAX: usize = 8 << 20;
+/// The bytes that each listed change counts toward `LISTED_BYTES_MAX`, in addition to its key.
+const ROW_BYTES: usize = 32;
 
 /// A page of versions, the newest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,14 +33,17 @@ pub struct History {
     pub versions: Vec<Version>,
     /// The number of rows on all pages together.
     pub total: usize,
+    /// The number of deletions in the last day that no server that has answered has a record of. They may be of any keys.
+    #[serde(skip_serializing_if = "is_default")]
+    pub unknown_deletions: u64,
 }
 
 impl History {
-    /// The largest part of `folder` that can be restored to the moment before `version`. A restore cannot span the
-    /// histories of several prefixes, but the trash has all keys.
-    pub fn recorded_part<'a>(&'a self, folder: &'a str, version: &Version) -> &'a str {
-        if version.in_trash {
-            return folder;
+    /// The part of `folder` that a restore to the moment before `version` concerns: the folder that it has deleted, or
+    /// else the largest part that one history records.
+    pub fn recorded_part<'a>(&'a self, folder: &'a str, version: &'a Version) -> &'a str {
+        if version.in_trash || version.dropped {
+            return version.folder.as_deref().filter(|deleted| deleted.len() > folder.len()).unwrap_or(folder);
         }
         let prefixes = self.prefixes.iter().map(|it| it.prefix.as_str());
         let widest = prefixes.filter(|prefix| version.key.starts_with(prefix)).min();
@@ -39,13 +51,16 @@ impl History {
     }
 }
 
-/// The trash, in which the servers keep the keys of recursive deletes for a day.
+/// The trash, in which the servers keep deleted folders for a day. The figures are those of one server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TrashStatus {
     pub max_bytes: u64,
     /// `None` if the token may not read the trash.
     pub contents: Option<TrashContents>,
+    /// The trash also keeps what a transaction with [`crate::trash::PLAN`] deletes.
+    #[serde(skip_serializing_if = "is_default")]
+    pub keeps_plans: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -109,6 +124,12 @@ pub struct Version {
     /// The trash has the keys that this write has deleted recursively.
     #[serde(skip_serializing_if = "is_default")]
     pub in_trash: bool,
+    /// In [`View::Writes`], the prefix of a deletion that the trash knows.
+    #[serde(skip_serializing_if = "is_default")]
+    pub folder: Option<String>,
+    /// No server that has answered keeps all keys of that deletion.
+    #[serde(skip_serializing_if = "is_default")]
+    pub dropped: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -164,9 +185,34 @@ pub struct RestorePlan {
     /// The keys of the trash that exist again, and stay as they are.
     #[serde(skip_serializing_if = "is_default")]
     pub existing: usize,
+    #[serde(skip_serializing_if = "is_default")]
+    pub trash: Option<Box<Report>>,
 }
 
 impl RestorePlan {
+    /// The plan with these changes, which are ordered by key.
+    pub fn new<'a>(preview_index: u64, changes: impl Iterator<Item = (Action, &'a str)>) -> Self {
+        let mut plan = Self { preview_index, ..Self::default() };
+        let mut bytes = 0;
+        for (action, key) in changes {
+            match action {
+                Action::Create => plan.created += 1,
+                Action::Update => plan.updated += 1,
+                Action::Delete => plan.deleted += 1,
+            }
+            bytes += ROW_BYTES + key.len();
+            if bytes <= LISTED_BYTES_MAX {
+                plan.changes.push(PlannedChange { key: key.to_owned(), action });
+            }
+        }
+        plan
+    }
+
+    /// Says what a restore from the trash lacks, unless it is whole.
+    pub fn missing(&self) -> Option<&Missing> {
+        self.trash.as_ref()?.missing.as_ref()
+    }
+
     pub fn total(&self) -> usize {
         self.created + self.updated + self.deleted
     }

@@ -35,5 +35,6 @@ pub mod session;
 pub mod settings;
 pub mod snapshot;
 pub mod top;
+pub mod trash;
 pub mod txn;
 pub mod wan_address;

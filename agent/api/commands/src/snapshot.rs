@@ -47,7 +47,7 @@ const RESTORE: Command = Command {
     arguments: "[options] FILE",
     description: "  Replaces the whole state of the servers by that of the snapshot. Nothing\n  \
             changes unless the whole file is valid. The servers keep the replaced state\n  \
-            as a snapshot, until the next restore or for a week; the command prints\n  \
+            as a snapshot for a week; the command prints\n  \
             where.\n\n      \
             $ {program} snapshot restore backup.snap",
     flags: &[],
@@ -126,7 +126,7 @@ fn undo_advice(program: &str, KeptState { server, file }: &KeptState) -> String 
     let is_plain = file.chars().all(|c| c.is_ascii_alphanumeric() || "-_./".contains(c));
     let file = if is_plain { file.clone() } else { format!("'{}'", file.replace('\'', r"'\''")) };
     format!(
-        "The replaced state is kept on the server {server}, until the next restore or for a week.\n\
+        "The replaced state is kept on the server {server}, for a week.\n\
          To put it back, run this there as root or the agent's user; with ACLs, give a token of the restored state:\n  \
          {program} snapshot restore {file}\n"
     )

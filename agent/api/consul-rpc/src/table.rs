@@ -9,6 +9,7 @@ use agent_backend::calls::kv::{KvGet, KvKeys, KvList};
 use agent_backend::calls::login::{MethodList, MethodRead, RuleList, RuleRead};
 use agent_backend::calls::operator::{AutopilotGet, Usage};
 use agent_backend::calls::prepared_query::{QueryGet, QueryList, QueryResolve};
+use agent_backend::calls::replication::LastRestore;
 use agent_backend::calls::replication::{PolicyBatch, TokenBatch};
 use agent_backend::calls::session::{NodeSessions, SessionGet, SessionList};
 use agent_backend::calls::txn::ReadOnlyTxn;
@@ -64,6 +65,7 @@ static READS: &[(&str, Handler)] = methods![
     MethodList::METHOD                   => reads::login::method_list,
     RuleRead::METHOD                     => reads::login::rule_read,
     RuleList::METHOD                     => reads::login::rule_list,
+    LastRestore::METHOD                  => reads::operator::last_restore,
     AutopilotGet::METHOD                 => reads::operator::autopilot_get,
     Usage::METHOD                        => reads::operator::usage,
     QueryGet::METHOD                     => reads::prepared_query::query_get,

@@ -22,6 +22,7 @@ use crate::incoming::{Answered, Incoming, Meta, MethodError};
 #[serde(rename_all = "PascalCase", default)]
 struct Transaction {
     ops: Option<Vec<Operation>>,
+    quorate_plan: Option<u64>,
 }
 
 /// One operation of a transaction. Only one of its fields is set.
@@ -56,7 +57,7 @@ pub(super) fn key_fields(verb: &str, entry: KvPair<ByteString>) -> Result<(Value
 
 /// Parses the transaction into its operations, or into the errors that prevent all of them from running.
 fn parse(context: &Context, incoming: &mut Incoming) -> Result<Result<Vec<TxnOp>, Vec<TxnError>>, MethodError> {
-    let Transaction { ops } = incoming.take_arguments()?;
+    let Transaction { ops, quorate_plan } = incoming.take_arguments()?;
     let fields = |operation: Operation| -> Result<(Value, Bytes), MethodError> {
         let Operation { kv, node, service, check, session, intention } = operation;
         if session.is_some() || intention.is_some() {
@@ -75,6 +76,7 @@ fn parse(context: &Context, incoming: &mut Incoming) -> Result<Result<Vec<TxnOp>
         let (fields, value) = fields(operation)?;
         parsed.add(Fields::from(fields), value, &context.datacenter);
     }
+    parsed.operations.extend(quorate_plan.map(TxnOp::Plan));
     Ok(if parsed.errors.is_empty() { Ok(parsed.operations) } else { Err(parsed.errors) })
 }
 

@@ -73,8 +73,11 @@ fn document(head: &Head<'_>, title: &str, content: &Html) -> Html {
                     a .skip href="#main" { (t!("Skip to the content")) }
                     header { (navigation(head)) (verdict(head)) (standstill(head)) }
                     main #main tabindex="-1" {
-                        @if let Some(Notice { mark, text: words }) = &head.notice {
-                            p .notice .(super::elements::class(*mark)) role="status" { (marked(*mark, words)) }
+                        @if let Some(Notice { mark, text: words, undo }) = &head.notice {
+                            p .notice .(super::elements::class(*mark)) role="status" {
+                                (marked(*mark, words))
+                                @if let Some(dialog) = undo { " " a href=(dialog) { (t!("Restore folder")) } }
+                            }
                         }
                         (content)
                     }

@@ -46,6 +46,15 @@ impl From<agent_backend::Error> for Failure {
     }
 }
 
+impl From<agent_undo::UndoError> for Failure {
+    fn from(error: agent_undo::UndoError) -> Self {
+        match error {
+            agent_undo::UndoError::Backend(error) => error.into(),
+            refusal => Self::Backend(agent_backend::Error::Refused(refusal.to_string())),
+        }
+    }
+}
+
 /// A kind of data that a token may be denied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Hidden {

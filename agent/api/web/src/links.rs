@@ -83,8 +83,11 @@ impl Links {
         self.page(&["history"]) + &query([selection(keys), ("view", &view.to_string()), ("offset", &offset)])
     }
 
-    pub(super) fn restore(&self, keys: &Selection, index: u64) -> String {
-        self.page(&["restore"]) + &query([selection(keys), ("to-index", &index.to_string())])
+    pub(super) fn restore(&self, keys: &Selection, index: Option<u64>) -> String {
+        match index {
+            Some(index) => self.page(&["restore"]) + &query([selection(keys), ("to-index", &index.to_string())]),
+            None => self.page(&["restore"]) + &query([selection(keys)]),
+        }
     }
 
     pub(super) fn asset(&self, name: &str) -> String {

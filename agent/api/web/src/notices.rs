@@ -17,6 +17,14 @@ const NOTICES_MAX: usize = 100;
 pub(super) struct Notice {
     pub(super) mark: Mark,
     pub(super) text: String,
+    /// The address of the dialog that undoes the change.
+    pub(super) undo: Option<String>,
+}
+
+impl Notice {
+    pub(super) fn new(mark: Mark, text: String) -> Self {
+        Self { mark, text, undo: None }
+    }
 }
 
 #[derive(Default)]

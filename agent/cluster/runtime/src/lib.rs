@@ -13,6 +13,7 @@ pub mod http2;
 pub mod limits;
 pub mod output_tail;
 pub mod presence;
+pub mod reclaim;
 pub mod resolver;
 pub mod scope;
 pub mod sockets;

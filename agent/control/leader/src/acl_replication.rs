@@ -26,6 +26,8 @@ use shared_time::backoff;
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
+use crate::rewinds::{Rewinds, Round};
+
 /// The wait of a blocking query to the primary. It is short because a snapshot restore at a Consul primary wakes no
 /// blocking query.
 const WAIT: Duration = Duration::from_secs(60);
@@ -161,6 +163,7 @@ struct Replicator<'a> {
     report: Arc<Mutex<Report>>,
     /// Held while one loop checks that the primary is still the cluster from which the ACLs were copied.
     origin: tokio::sync::Mutex<()>,
+    rewinds: Rewinds,
 }
 
 /// Replicates while the future is polled. Returns at once unless this is a server of a secondary datacenter.
@@ -177,7 +180,8 @@ pub(crate) fn replicate(backend: &Backend) -> BoxFuture<'_, ()> {
         };
         let report = Arc::new(Mutex::new(Report { status, ..Report::default() }));
         server.set_handler::<ReplicationStatus>(StatusHandler(Arc::clone(&report)));
-        let replicator = Replicator { backend, report, server, primary, origin: tokio::sync::Mutex::default() };
+        let origin = tokio::sync::Mutex::default();
+        let replicator = Replicator { backend, report, server, primary, origin, rewinds: Rewinds::default() };
         let tables =
             [Table::Policies, Table::Roles].into_iter().chain(primary.replicates_tokens.then_some(Table::Tokens));
         futures_util::future::join_all(tables.map(|table| replicator.run(table))).await;
@@ -292,6 +296,8 @@ impl Replicator<'_> {
         changed.sort_by_key(|id| *id == ANONYMOUS_TOKEN);
         if !(removed.is_empty() && changed.is_empty()) {
             self.check_origin(primary).await?;
+            let round = Round { table: table as usize, index: list.index, removes: !removed.is_empty() };
+            self.rewinds.keep_state_before(round, self.backend, primary).await?;
         }
         for ids in removed.chunks(1_024) {
             self.write(table.removal(ids.to_vec())).await?;
@@ -336,6 +342,7 @@ impl Replicator<'_> {
             }
             let file = self.server.data_dir().ok_or(Failure::OtherOrigin)?.join(RESET_FILE);
             tokio::fs::remove_file(file).await.map_err(|_| Failure::OtherOrigin)?;
+            self.rewinds.keep_state(self.backend).await?;
         } else if self.primary.replicates_tokens {
             // With token replication, the anonymous token arrives with the other tokens, so it need not be written
             // here.

@@ -1,5 +1,4 @@
-//! Drops the versions of keys that are too old, also below a prefix that nobody writes, and keeps the trash within its
-//! limits.
+//! Drops the versions of keys that are too old, also below a prefix that nobody writes, and ages the trash.
 
 use std::time::Duration;
 
@@ -15,7 +14,7 @@ pub(super) async fn expire_versions(backend: &Backend) {
     let Some(server) = backend.local_server() else { return };
     let mut counted_until = clock::now();
     loop {
-        server.size_trash().await;
+        server.start_trash().await;
         tokio::time::sleep(INTERVAL).await;
         let now = clock::now();
         match server.tick_history(now.since(counted_until)).await {

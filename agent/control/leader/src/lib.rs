@@ -12,6 +12,7 @@ pub mod health;
 mod history_expiry;
 mod reconcile;
 mod reconnect;
+mod rewinds;
 mod session_expiry;
 #[cfg(test)]
 mod tests;

@@ -158,7 +158,8 @@ impl Exports {
     }
 }
 
-pub(crate) fn metadata(view: &Store, raft: &RaftState, index: u64, at: WallTime) -> Metadata {
+/// The metadata of the archive of a state.
+pub fn metadata(view: &Store, raft: &RaftState, index: u64, at: WallTime) -> Metadata {
     let server = |peer: &shared_events::RaftPeer| Server {
         suffrage: u8::from(!peer.voter),
         id: peer.id.clone(),

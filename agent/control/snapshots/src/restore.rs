@@ -39,12 +39,8 @@ pub enum RestoreError {
 
 /// The warning of a restore that has taken effect, and cannot name a file with the state that it has replaced.
 #[derive(Debug, thiserror::Error)]
-enum NotKept {
-    #[error("the leader has not kept the replaced state ({0}); any other server that has kept it logs the file")]
-    Failed(String),
-    #[error("the replaced state may not be kept ({0}); any server that has kept it logs the file")]
-    Unknown(String),
-}
+#[error("no server has confirmed that it keeps the replaced state ({}); one that does logs the file", .0.join("; "))]
+struct NotKept(Vec<String>);
 
 /// Replaces the whole state by that of an archive, and logs the result.
 pub fn restore(backend: &Backend, archive: File) -> BoxFuture<'_, Result<Restored, RestoreError>> {
@@ -114,18 +110,23 @@ async fn restore_by_log(backend: &Backend, archive: File) -> Result<Restored, Re
     Ok(Restored { kept, warnings })
 }
 
-/// Waits until the leader has written the state that a restore has replaced.
+/// Waits until a server has written the state that a restore has replaced.
 async fn find_kept_state(backend: &Backend, restore: Uuid) -> Result<KeptState, NotKept> {
     let until = clock::now() + KEEPING_TIME_MAX;
-    while clock::now() < until {
-        match backend.perform(FindKeptState { restore }).await {
-            Ok(Keeping::Writing) => {}
-            Ok(Keeping::Kept(kept)) => return Ok(kept),
-            Ok(Keeping::Failed(reason)) => return Err(NotKept::Failed(reason)),
-            Err(error) => return Err(NotKept::Unknown(error.origin().to_string())),
-        }
+    let mut reasons = Vec::new();
+    for (id, name) in backend.servers_by_preference() {
+        let reason = loop {
+            match backend.perform(FindKeptState { server: Some(id), restore }).await {
+                Ok(Keeping::Kept(kept)) => return Ok(kept),
+                Ok(Keeping::Writing) if clock::now() < until => {}
+                Ok(Keeping::Writing) => break "it is still writing".to_owned(),
+                Ok(Keeping::Failed(reason)) => break reason,
+                Err(error) => break error.origin().to_string(),
+            }
+        };
+        reasons.push(format!("{name}: {reason}"));
     }
-    Err(NotKept::Unknown("the leader is still writing it".to_owned()))
+    Err(NotKept(reasons))
 }
 
 async fn restore_pieces(backend: &Backend, id: Uuid, archive: File, contents: Contents) -> Result<(), RestoreError> {

@@ -10,6 +10,7 @@ use agent_snapshots::{STATE_BYTES_MAX, restore_steps};
 use agent_state_file::StateError;
 use agent_store::Store;
 use agent_store::command::{Command, Outcome};
+use agent_store::history::HistoryCommand;
 use digest_io::IoWrapper;
 use sha2::{Digest, Sha256};
 use shared_snapshot::Metadata;
@@ -82,6 +83,9 @@ impl Archive {
         };
         let restored = read(&self.file, |state| restore_steps(state, &self.contents, last_index, &mut apply));
         restored.map_err(|source| Error::InvalidArchive { file: self.path.clone(), source })?;
+        if self.contents.is_trash_off {
+            store.apply(last_index + 1, now, HistoryCommand::SwitchTrash { is_on: false }.into());
+        }
         refusal.map_or(Ok(store), |reason| Err(Error::Unrestorable { file: self.path.clone(), reason }))
     }
 }

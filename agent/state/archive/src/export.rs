@@ -13,6 +13,7 @@ use bytes::Bytes;
 use shared_api::ca::Authority;
 use shared_api::catalog::{Node, Registration};
 use shared_api::coordinate::CoordinateEntry;
+use shared_api::kv::KvPair;
 use shared_api::login::{AuthMethod, BindingRule};
 
 use super::{access_control, ca};
@@ -27,6 +28,9 @@ const ACL_TABLES: [&str; 5] = ["acl-auth-methods", "acl-binding-rules", "acl-pol
 /// The tables of the CA whose indexes an archive has, if there is a CA.
 const CA_TABLES: [&str; 3] = ["connect-ca-builtin", "connect-ca-config", "connect-ca-roots"];
 
+/// The key of a tombstone which says that the trash is off. Consul and earlier releases discard it.
+pub(crate) const TRASH_OFF_KEY: &str = "quorate/trash-off";
+
 /// The records of a view of the state, ready to be written. They share the view's memory.
 pub struct Export {
     last_index: u64,
@@ -35,6 +39,7 @@ pub struct Export {
     sessions: Vec<Arc<Session>>,
     keys: Vec<Arc<KvEntry>>,
     history: Vec<HistoryRecord>,
+    is_trash_off: bool,
     prepared_queries: Vec<Arc<PreparedQuery>>,
     autopilot: Option<Arc<AutopilotEntry>>,
     acl_tokens: Vec<AclTokenRow>,
@@ -79,6 +84,7 @@ impl Export {
             keys: view.kv_entries(""),
             // The index record of the key history is left out, since a restore gives every answer a new index anyway.
             history: view.history_records().filter(|record| !matches!(record, HistoryRecord::Index(_))).collect(),
+            is_trash_off: view.is_trash_off(),
             prepared_queries: view.prepared_queries(),
             autopilot: view.autopilot(),
             acl_tokens: view.acl_tokens(None, None),
@@ -127,6 +133,10 @@ impl Export {
         }
         for record in &self.history {
             out.write(&Record::History(agent_codec::encode(&record).into()))?;
+        }
+        if self.is_trash_off {
+            let key = TRASH_OFF_KEY.to_owned().into();
+            out.write(&Record::Tombstone(KvPair { key, modify_index: 1, ..KvPair::default() }))?;
         }
         for query in &self.prepared_queries {
             out.write(&Record::PreparedQuery(Box::new((&**query).into())))?;

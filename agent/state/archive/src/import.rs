@@ -19,6 +19,7 @@ use shared_api::kv::KvPair;
 use uuid::Uuid;
 
 use super::access_control;
+use super::export::TRASH_OFF_KEY;
 
 /// The size of a piece of a restore. A piece ends with the record that takes it beyond this size.
 const PIECE_BYTES: usize = 1 << 20;
@@ -35,6 +36,7 @@ pub struct Contents {
     pub unused: Unused,
     /// The number of ACL records in the archive.
     pub access_control: u64,
+    pub is_trash_off: bool,
 }
 
 /// The numbers of records that this version keeps for Consul and does not use.
@@ -224,6 +226,10 @@ impl Import<'_> {
             Record::AclPolicy(_) => self.keep(kind::ACL_POLICY, value),
             Record::TableIndex(_) => self.keep(kind::TABLE_INDEX, value),
             Record::Other(kind::COORDINATES, _) => self.add_coordinates(value),
+            Record::Tombstone(entry) if entry.key.0 == TRASH_OFF_KEY.as_bytes() && entry.modify_index == 1 => {
+                self.contents.is_trash_off = true;
+                self.pieces.trash_off();
+            }
             Record::Tombstone(_) | Record::Other(kind::UNFINISHED_WRITES, _) => {}
             Record::Other(kind, _) => self.keep(kind, value),
         }

@@ -12,6 +12,7 @@ use uuid::Uuid;
 
 use super::Store;
 use super::command::CheckStatus;
+use super::history::Deletion;
 use super::log_position::LogPosition;
 use super::notice::SessionNotice;
 
@@ -110,13 +111,23 @@ pub struct Changes {
     pub notices: Vec<SessionNotice>,
     /// The changed objects for `/v1/changes`, in order.
     pub objects: Vec<Change>,
-    /// The state that the last restore of a snapshot has replaced, with the time of that restore.
-    pub replaced: Option<Arc<Store>>,
+    /// The deleted keys for the trash, in order.
+    pub deletions: Vec<Deletion>,
+    /// The states for the servers to keep, in order.
+    pub replaced: Vec<ReplacedState>,
     /// Restores of a snapshot that were not finished.
     pub restores_dropped: u32,
     /// Set while a command writes many keys that it has already recorded as one change of their prefix, so that they
     /// are not also recorded one by one.
     pub is_within_tree: bool,
+}
+
+/// A state that a restore has replaced, or that replication is about to set back. It has the time of that command.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ReplacedState {
+    pub state: Arc<Store>,
+    /// The ID of the restore.
+    pub restore: Option<Uuid>,
 }
 
 impl Changes {
@@ -136,7 +147,8 @@ impl Changes {
         self.everything |= other.everything;
         self.notices.append(&mut other.notices);
         self.objects.append(&mut other.objects);
-        self.replaced = other.replaced.or(self.replaced.take());
+        self.deletions.append(&mut other.deletions);
+        self.replaced.append(&mut other.replaced);
         self.restores_dropped += other.restores_dropped;
     }
 

@@ -102,7 +102,7 @@ fn table(record: &Record<'_>) -> &'static str {
         Record::Kv(_) => "kv",
         Record::Tombstone { .. } => "tombstones",
         Record::History(_) => "kv-history",
-        Record::Trash(_) => "kv-trash",
+        Record::Trash(_) | Record::Ledger(_) => "kv-trash",
         Record::Session(_) => "sessions",
         Record::LockDelay { .. } => "lock-delays",
         Record::PreparedQuery(_) => "prepared-queries",

@@ -127,7 +127,7 @@ impl Kv {
                 Outcome::Cas(is_met)
             }
             KvCommand::DeleteTree { prefix } => {
-                self.history.keep_in_trash(at, &prefix, &self.entries, changes);
+                self.history.discard_tree(at, &prefix, &self.entries, changes);
                 if format >= RANGE_DELETION_FORMAT && self.entries.positions(&prefix).len() > TREE_TOMBSTONES_MAX {
                     self.delete_range(at, &prefix, sessions, changes);
                 } else {

@@ -61,7 +61,7 @@ use shared_time::WallTime;
 use uuid::Uuid;
 
 pub use self::catalog::{SERF_HEALTH, SERVER_SERVICE};
-pub use self::changes::{Changes, Topic};
+pub use self::changes::{Changes, ReplacedState, Topic};
 pub use self::command::FORMAT;
 use self::command::{AssignClusterId, Command, NodeFields, Outcome, WriteId};
 pub use self::digest::Digest;

@@ -4,9 +4,11 @@
 //! place of the current one, so a restore takes effect on all servers at one point of the log or not at all. A restore
 //! that is not finished ends with the next one, or some time after its last piece.
 
+use std::sync::Arc;
+
 use uuid::Uuid;
 
-use super::changes::Changes;
+use super::changes::{Changes, ReplacedState};
 use super::command::{Outcome, RestoreCommand};
 use super::log_position::LogPosition;
 use super::snapshot::{PieceWriter, read_record, upgrade};
@@ -61,12 +63,16 @@ impl Store {
     /// outcome.
     pub(super) fn restore(&mut self, at: LogPosition, command: RestoreCommand, changes: &mut Changes) -> Outcome {
         let result = match command {
-            RestoreCommand::Begin { id } | RestoreCommand::BeginFormat { id, .. }
+            RestoreCommand::Begin { id }
+            | RestoreCommand::BeginFormat { id, .. }
+            | RestoreCommand::BeginKeys { id }
                 if self.is_staged(id) || self.restored.id == id =>
             {
                 Ok(())
             }
-            RestoreCommand::Begin { id } | RestoreCommand::BeginFormat { id, .. } => {
+            RestoreCommand::Begin { id }
+            | RestoreCommand::BeginFormat { id, .. }
+            | RestoreCommand::BeginKeys { id } => {
                 changes.restores_dropped += u32::from(self.staged.is_some());
                 let progress = Progress { id, at: at.time, ..Progress::default() };
                 self.staged =
@@ -85,6 +91,10 @@ impl Store {
             RestoreCommand::CommitInSecondary { id, pieces, checksum, last_index } => {
                 let before = self.acl.clone();
                 self.commit(at, id, (pieces, checksum), last_index, changes).map(|()| self.acl.keep_replicated(&before))
+            }
+            RestoreCommand::Keep => {
+                changes.replaced.push(ReplacedState { state: self.clone().into(), restore: None });
+                Ok(())
             }
             RestoreCommand::Abort { id } => {
                 if self.is_staged(id) {
@@ -172,7 +182,7 @@ impl Store {
         if (progress.pieces, progress.checksum) != contents {
             return Err(RestoreError::Checksum);
         }
-        changes.replaced = Some(self.clone().into());
+        changes.replaced.push(ReplacedState { state: self.clone().into(), restore: Some(id) });
         store.keep_registrations(self);
         let untimed_through = self.kv.history.untimed_through();
         let in_log = at.index - self.restored.offset;
@@ -180,7 +190,13 @@ impl Store {
         // An archive without an autopilot configuration keeps the current one. The cluster would otherwise run without
         // one until the next election.
         let autopilot = if store.autopilot.entry().is_some() { store.autopilot } else { self.autopilot.clone() };
-        store.kv.history.trash = self.kv.history.trash.clone();
+        // The trash belongs to the servers. An archive can only turn it off, which erases nothing.
+        let history = &mut store.kv.history;
+        history.ledger = self.kv.history.ledger.clone();
+        if let Some(ledger) = history.ledger.as_mut().filter(|_| history.former_trash.is_off()) {
+            Arc::make_mut(ledger).extent.is_off = true;
+        }
+        history.former_trash = self.kv.history.former_trash.clone();
         *self = Self {
             time: self.time,
             format: self.format,

@@ -16,7 +16,7 @@ use shared_api::login::{AuthMethod, BindingRule};
 use uuid::Uuid;
 
 use super::catalog::{Catalog, NodeRow, ServiceRow};
-use super::history::{HistoryRecord, TrashRecord};
+use super::history::{HistoryRecord, Ledger, TrashRecord};
 use super::kv::{Kv, Tombstone};
 use super::modify_index::{NodeIndexes, ServiceIndexes, TableIndexes};
 use super::name::{Name, fold};
@@ -145,6 +145,8 @@ pub(super) enum Record<'a> {
     Coordinate(Cow<'a, CoordinateEntry>),
     // The following records were added in format 8.
     Trash(TrashRecord),
+    // The following records were added in format 9.
+    Ledger(Arc<Ledger>),
 }
 
 #[derive(Default)]
@@ -260,7 +262,10 @@ fn dump_tables<E>(store: &Store, write: &mut Sink<'_, E>) -> Result<(), E> {
     if *format >= Format(3) {
         acl.records().try_for_each(|record| write(&record))?;
     }
-    kv.history.trash.records().try_for_each(|record| write(&Record::Trash(record)))?;
+    kv.history.former_trash.records().try_for_each(|record| write(&Record::Trash(record)))?;
+    if let Some(ledger) = &kv.history.ledger {
+        write(&Record::Ledger(Arc::clone(ledger)))?;
+    }
     if let Some((index, authority)) = ca {
         write(&Record::Ca(*index, Borrowed(authority)))?;
     }
@@ -391,7 +396,8 @@ impl Store {
             Record::BindingRule(rule) => self.acl.insert_rule(Arc::new(rule.into_owned())),
             Record::Ca(index, authority) => self.ca = Some((index, Arc::new(authority.into_owned()))),
             Record::History(record) => self.kv.history.load(record)?,
-            Record::Trash(record) => self.kv.history.trash.load(record)?,
+            Record::Trash(record) => self.kv.history.former_trash.load(record)?,
+            Record::Ledger(ledger) => self.kv.history.ledger = Some(ledger),
             Record::ClusterId(id) => self.cluster_id = Some(id),
             Record::Writer(writer, last) => self.write_results.insert_writer(writer, last),
             Record::WriteOutcome(detail) => self.write_results.insert_detail(detail.into_owned()),
@@ -478,6 +484,10 @@ impl PieceWriter {
 
     pub fn history(&mut self, record: HistoryRecord) {
         self.write(&Record::History(record));
+    }
+
+    pub fn trash_off(&mut self) {
+        self.write(&Record::Trash(TrashRecord::off()));
     }
 
     pub fn session(&mut self, session: &Session) {

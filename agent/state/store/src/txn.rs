@@ -8,6 +8,7 @@ use std::sync::Arc;
 use super::Store;
 use super::changes::Changes;
 use super::command::{Deregistration, KvCommand, Outcome, TxnError, TxnOp, TxnOutcome, TxnRead, TxnResult};
+use super::key_tree::KeyTree;
 use super::log_position::LogPosition;
 use super::name::{Name, fold};
 use super::record::{CheckFields, KvEntry, NodeFields, ServiceFields};
@@ -81,14 +82,32 @@ impl Store {
         if !delayed.is_empty() {
             return Err(delayed);
         }
+        let plan = self.planned_deletions(&ops);
         let mut copy = self.clone();
         let mut own = Changes::default();
         let outcome = collect(ops.into_iter().map(|op| copy.apply_op(at, op, &mut own)));
         if outcome.is_ok() {
             *self = copy;
             changes.merge(own);
+            if let Some((id, keys)) = plan {
+                self.discard_planned(at, id, keys, changes);
+            }
         }
         outcome
+    }
+
+    /// For a transaction of a plan, its ID and the single keys that the operations delete.
+    fn planned_deletions(&self, ops: &[TxnOp]) -> Option<(u64, KeyTree)> {
+        let TxnOp::Plan(id) = ops.last()? else { return None };
+        let mut keys = KeyTree::default();
+        for op in ops {
+            if let TxnOp::Kv(KvCommand::Delete { key } | KvCommand::DeleteCas { key, .. }) = op
+                && let Some(entry) = self.kv.entry(key)
+            {
+                keys.insert(Arc::clone(entry));
+            }
+        }
+        Some((*id, keys))
     }
 
     /// Executes a transaction that changes nothing.
@@ -113,6 +132,7 @@ impl Store {
             TxnOp::Service { node, service, index } => self.put_service(at, &node, *service, index, changes),
             TxnOp::Check { node, check, index } => self.put_check(at, &node, *check, index, changes),
             TxnOp::Deregister { what, index } => self.deregister_op(at, &what, index, changes),
+            TxnOp::Plan(_) => Ok(Vec::new()),
         }
     }
 

@@ -72,7 +72,13 @@ impl Store {
             Command::Txn(operations) => operations.iter().map(of_operation).sum(),
             Command::Kv(KvCommand::DeleteTree { prefix }) => self.weight_of_prefix(prefix),
             Command::Deregister(Deregistration::Node { node }) => self.weight_of_node(node),
-            Command::History(command) if !matches!(**command, HistoryCommand::Tick(_)) => self.kv.history.bytes(),
+            Command::History(command) => match &**command {
+                HistoryCommand::Tick(_) => 0,
+                HistoryCommand::Undelete(it) => {
+                    it.rest.len() * KEY_WEIGHT + self.staged_state().map_or(0, Self::weight)
+                }
+                _ => self.kv.history.bytes(),
+            },
             Command::Restore(RestoreCommand::Piece { records, .. }) => records.len(),
             Command::Restore(_) => self.weight(),
             _ => 0,

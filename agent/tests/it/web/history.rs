@@ -145,6 +145,7 @@ fn a_deleted_folder_without_a_history_comes_back_from_the_trash() {
         |list: &str| format!("/ui/fra/restore{}", attribute(&root(&format!("GET {list}"), ""), "/ui/fra/restore"));
     check(&root(&format!("GET {}", link("/ui/fra/history?view=deleted")), ""), 200, "+ hush");
     let address = link("/ui/fra/history");
+    assert!(address.contains("prefix=app%2Fdb%2F&"), "{address}");
     let dialog = root(&format!("GET {address}"), "");
     for text in ["From the trash", "keys to create: 1", "stay as they are: 1"] {
         check(&dialog, 200, text);
@@ -154,6 +155,16 @@ fn a_deleted_folder_without_a_history_comes_back_from_the_trash() {
         303
     );
     check(&root("GET /v1/kv/app/db/url?raw", ""), 200, "hush");
+    check(&root("GET /v1/kv/app/db/user?raw", ""), 200, "new");
+
+    let deletion = "/ui/fra/kv/app/db/delete-folder";
+    let confirmed = |dialog: &str, more: &[&str], word: &str| {
+        let form = fields(&root(&format!("GET {dialog}"), ""), &[&["token", "version"], more].concat());
+        root(&format!("POST {dialog}"), &format!("{form}confirm={word}"))
+    };
+    let deleted = confirmed(deletion, &[], "yes");
+    let undo = link(deleted.header("location").expect("the next page"));
+    assert_eq!(confirmed(&undo, &["cas"], "yes").status, 303);
     check(&root("GET /v1/kv/app/db/user?raw", ""), 200, "new");
 
     root("DELETE /v1/kv-history/?trash", "");

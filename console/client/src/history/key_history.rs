@@ -47,8 +47,8 @@ pub(crate) async fn note_on_deletion(client: &Client, names: &[String], plan: &P
     // A single key is asked for by its name, since the token may have no access to the rest of its folder.
     let asked = if names.len() == 1 && *first != folder.name { Selection::key(first) } else { folder.clone() };
     let keys: Vec<&str> = plan.steps.iter().map(|step| step.name.text.as_str()).collect();
-    Some(match prefixes(client, &asked).await {
-        Ok(Some(prefixes)) => coverage(&prefixes, &keys, &folder),
+    Some(match status(client, &asked).await {
+        Ok(Some(status)) => with_trash(coverage(&status.prefixes, &keys, &folder), &status),
         Ok(None) => {
             note(Mark::Quiet, t!("No history of keys here: only U undoes a deletion, until you quit.").to_owned())
         }
@@ -56,13 +56,22 @@ pub(crate) async fn note_on_deletion(client: &Client, names: &[String], plan: &P
     })
 }
 
-/// The prefixes that record any of these keys. `None` if the agent or its servers keep no history.
-async fn prefixes(client: &Client, keys: &Selection) -> Result<Option<Vec<Prefix>>, JobError> {
-    let request = select(client.get(&path(HISTORY_PATH, keys)?), keys).query("limit", 1);
+/// The prefixes that record any of these keys, and the trash. `None` if the agent or its servers keep no history.
+async fn status(client: &Client, keys: &Selection) -> Result<Option<History>, JobError> {
+    let request = select(client.get(&path(HISTORY_PATH, keys)?), keys).query("view", View::Writes).query("limit", 1);
     match request.json_if_found::<History>().await {
         Err(error) if error.status() == Some(409) => Ok(None),
-        history => Ok(history?.map(|history| history.prefixes)),
+        history => Ok(history?),
     }
+}
+
+/// The trash keeps what a plan deletes, so a missing history is no danger then.
+fn with_trash(note: HistoryNote, status: &History) -> HistoryNote {
+    if !status.trash.is_some_and(|trash| trash.keeps_plans) || note.mark == Mark::Good {
+        return note;
+    }
+    let text = format!("{} {}", t!("The trash keeps them for a day."), note.text);
+    HistoryNote { mark: Mark::Quiet, text, ..note }
 }
 
 fn note(mark: Mark, text: String) -> HistoryNote {

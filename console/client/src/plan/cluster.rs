@@ -18,6 +18,7 @@ use crate::reach::own_agent;
 pub(super) struct Cluster<'a> {
     pub(super) settings: &'a Settings,
     pub(super) client: &'a Client,
+    pub(super) keys: Keys<'a>,
     pub(super) proposal: &'a Proposal,
 }
 
@@ -28,7 +29,7 @@ impl Store for Cluster<'_> {
 
     fn write<'a>(&'a self, steps: &'a [Step]) -> BoxFuture<'a, Result<State, WriteError>> {
         async move {
-            let Some((object, step)) = by_id(steps) else { return Keys(self.client).write(steps).await };
+            let Some((object, step)) = by_id(steps) else { return self.keys.write(steps).await };
             let own = self.own_agent(object, step).await?;
             match delete(self.client, own.as_ref(), object, step).await {
                 // An object may have gone by itself, as a session does when it expires.
@@ -55,7 +56,7 @@ impl Cluster<'_> {
 
 /// Reads the objects of one transaction.
 pub(super) async fn read(client: &Client, steps: &[Step]) -> Result<State, JobError> {
-    let Some((object, step)) = by_id(steps) else { return Keys(client).read(steps).await };
+    let Some((object, step)) = by_id(steps) else { return Keys::new(client).read(steps).await };
     let found = objects::read(client, object, &step.name.text).await?;
     let stored = found.map(|it| Stored::new(Content::Document(object.editable(&it).into()), document::index(&it)));
     Ok(stored.map(|stored| (step.name.clone(), stored)).into_iter().collect())

@@ -28,7 +28,7 @@ pub(super) struct History<'a> {
 
 impl Store for History<'_> {
     fn read<'a>(&'a self, steps: &'a [Step]) -> BoxFuture<'a, Result<State, JobError>> {
-        async move { Keys(self.client).read(steps).await }.boxed()
+        async move { Keys::new(self.client).read(steps).await }.boxed()
     }
 
     fn write<'a>(&'a self, steps: &'a [Step]) -> BoxFuture<'a, Result<State, WriteError>> {
@@ -87,6 +87,9 @@ fn notes(preview: &RestorePlan, to_index: u64) -> Vec<(Mark, String)> {
             Mark::Warning,
             t!("Keys that exist again, and stay as they are: {count}.", count = preview.existing),
         ));
+    }
+    if let Some(missing) = preview.missing() {
+        notes.push((Mark::Failed, t!("The restore is not whole: {missing}", missing)));
     }
     notes
 }

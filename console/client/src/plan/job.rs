@@ -15,6 +15,7 @@ use shared_text::format;
 use super::apply;
 use super::cluster::Cluster;
 use super::history::History;
+use super::keys::Keys;
 use crate::base::job_error::JobError;
 
 /// Applies a proposal, and returns [`PlanEvent::Ended`]. `progress` is passed on to [`apply`].
@@ -27,7 +28,9 @@ pub fn run<'a>(
         let mut journal = Box::new(proposal.journal.clone());
         let result = match (&Client::new(settings), &proposal.restore) {
             (Ok(client), Some(restore)) => apply(&History { client, restore }, &mut journal, progress).await,
-            (Ok(client), None) => apply(&Cluster { settings, client, proposal }, &mut journal, progress).await,
+            (Ok(client), None) => {
+                apply(&Cluster { settings, client, keys: Keys::new(client), proposal }, &mut journal, progress).await
+            }
             (Err(error), _) => Err(JobError::Refused(error.to_string())),
         };
         PlanEvent::Ended { outcome: outcome(proposal, &journal, result), journal }

@@ -13,6 +13,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use shared_api::kv::KvPair;
 use shared_api::query::FILTERED_BY_ACLS;
+use shared_api::trash::PLAN;
 use shared_api::txn::{TxnError, TxnResult};
 use shared_client::{Client, Error};
 use shared_i18n::t;
@@ -25,9 +26,19 @@ const READS_MAX: usize = 32;
 /// The error texts of a transaction that mean a stale index. Consul: only the text tells such a conflict from a denial.
 const CONFLICTS: [&str; 3] = ["index is stale", "current modify index", "doesn't exist"];
 
-/// The key-value store of a datacenter.
+/// The key-value store of a datacenter, for one plan.
 #[derive(Clone, Copy, Debug)]
-pub struct Keys<'a>(pub &'a Client);
+pub struct Keys<'a> {
+    client: &'a Client,
+    /// Names the plan in its transactions, so that the trash keeps their deletions as one.
+    plan: u64,
+}
+
+impl<'a> Keys<'a> {
+    pub fn new(client: &'a Client) -> Self {
+        Self { client, plan: rand::random() }
+    }
+}
 
 #[derive(Debug, Default)]
 pub struct Found {
@@ -48,7 +59,7 @@ impl Store for Keys<'_> {
         let relied_on = steps.iter().flat_map(|step| &step.conditions).map(|(name, _)| name);
         let names = steps.iter().map(|step| &step.name).chain(relied_on);
         let names: Vec<&str> = names.map(|name| name.text.as_str()).collect();
-        async move { named(self.0, &names).await }.boxed()
+        async move { named(self.client, &names).await }.boxed()
     }
 
     fn write<'a>(&'a self, steps: &'a [Step]) -> BoxFuture<'a, Result<State, WriteError>> {
@@ -57,13 +68,13 @@ impl Store for Keys<'_> {
             // once they are in Base64.
             let alone = match steps {
                 [step] if step.after.is_some() && step.conditions.is_empty() && has_plain_path(&step.name.text) => step,
-                _ => return transact(self.0, steps).await,
+                _ => return transact(*self, steps).await,
             };
             if Size::of(steps).bytes > TRANSACTION_MAX.bytes {
-                return put(self.0, alone).await;
+                return put(self.client, alone).await;
             }
-            match transact(self.0, steps).await {
-                Err(WriteError::TooLarge(..)) => put(self.0, alone).await,
+            match transact(*self, steps).await {
+                Err(WriteError::TooLarge(..)) => put(self.client, alone).await,
                 result => result,
             }
         }
@@ -159,7 +170,7 @@ async fn check_name(client: &Client, name: &Name, index: u64) -> Result<(), JobE
     }
 }
 
-async fn transact(client: &Client, steps: &[Step]) -> Result<State, WriteError> {
+async fn transact(Keys { client, plan }: Keys<'_>, steps: &[Step]) -> Result<State, WriteError> {
     let mut operations = Vec::new();
     let mut owners = Vec::new();
     for step in steps {
@@ -170,7 +181,8 @@ async fn transact(client: &Client, steps: &[Step]) -> Result<State, WriteError> 
         operations.extend(operations_of(step)?);
         owners.resize(operations.len(), &step.name);
     }
-    let answer = client.put("/v1/txn").json_body(&operations).send_any().await?;
+    let plan = steps.iter().any(|step| step.after.is_none()).then_some(plan);
+    let answer = client.put("/v1/txn").query_some(PLAN, plan).json_body(&operations).send_any().await?;
     let status = answer.status();
     if !matches!(status, 200 | 409) {
         return Err(answer.into_error().await.into());

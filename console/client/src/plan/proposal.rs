@@ -51,7 +51,7 @@ pub(crate) async fn make(client: &Client, request: &PlanRequest) -> Result<Propo
             };
             let count = plan.steps.extract_if(.., |step| step.name.kind != Kind::Key).count();
             notes.extend((count > 0).then(|| (Mark::Warning, t!("Other objects that stay deleted: {count}.", count))));
-            let current = Keys(client).read(&plan.steps).await?;
+            let current = Keys::new(client).read(&plan.steps).await?;
             outdated.extend(plan.drop_outdated(&current).into_iter().map(|name| name.text));
             notes.extend(outdated_note(outdated));
             plan

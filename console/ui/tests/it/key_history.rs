@@ -40,7 +40,7 @@ fn version(index: u64, author: &str, value: &'static str) -> Version {
 
 fn history(versions: Vec<Version>) -> Reply {
     let prefixes = vec![Prefix { prefix: "app/".into(), since_time: t(0), ..Prefix::default() }];
-    Reply::History(History { prefixes, trash: None, total: versions.len(), versions })
+    Reply::History(History { prefixes, total: versions.len(), versions, ..History::default() })
 }
 
 fn deleted_tree() -> Scenario {

@@ -1,10 +1,11 @@
 //! The command `kv history`.
 
 use serde::de::DeserializeOwned;
-use shared_api::kv_history::{HISTORY_PATH, History, PURGE_PATH, Prefix, TrashStatus, Version, View};
+use shared_api::kv_history::{HISTORY_PATH, History, PURGE_PATH, Prefix, TrashContents, TrashStatus, Version, View};
+use shared_api::trash::ServerTrash;
 use shared_client::{Client, Request};
 use shared_go::flags::{Flag, Kind};
-use shared_text::format::clean;
+use shared_text::format::{clean, counted};
 
 use crate::table::{columns, row};
 use crate::{Call, Command, Output, Target, failure, format};
@@ -47,7 +48,7 @@ pub(super) const HISTORY: Command = Command {
         Flag::new("offset", Kind::Uint, "Number of rows to skip."),
         Flag::new("purge", Kind::Bool, "Erase the former values of the key. Overwrite or delete it first."),
         Flag::new("recurse", Kind::Bool, "Take the argument as a prefix."),
-        Flag::new("status", Kind::Bool, "List the prefixes that have a history, and the size of the trash."),
+        Flag::new("status", Kind::Bool, "List the prefixes that have a history, and what each server keeps for undo."),
     ],
     target: Target::Servers,
     run: |call| Box::pin(async move { Output::from_result(history(call).await) }),
@@ -65,9 +66,13 @@ async fn history(call: &Call) -> Result<Output, Output> {
     let (request, done) = match mode {
         None => return list(call, &client, name, is_json).await,
         Some("status") => {
-            let request = call.scoped(client.get(&path)).query("recurse", "").query("limit", 0);
-            let History { prefixes, trash, .. } = answer(request).await?;
-            return if is_json { format::json(&prefixes) } else { Ok(status(&prefixes, trash)) };
+            let request = call.scoped(client.get(&path)).query("recurse", "").query("view", View::Writes);
+            let History { prefixes, trash, .. } = answer(request.query("limit", 0)).await?;
+            if is_json {
+                return format::json(&prefixes);
+            }
+            // Standard output has only the table, for scripts.
+            return Ok(Output { stderr: trash_status(call, &client, trash).await?, ..status(&prefixes) });
         }
         Some("enable") => {
             let request = client.put(&path).query_some("max-age", call.flags.given_text("max-age"));
@@ -100,7 +105,8 @@ async fn purge(call: &Call, client: &Client, name: &str) -> Result<Output, Outpu
     let is_prefix = call.flags.is_on("recurse");
     // List first, since a purge leaves no trace in the trash.
     let request = client.get(&format!("{HISTORY_PATH}{name}")).query("recurse", is_prefix).query("limit", 0);
-    let history: History = answer(call.scoped(request)).await?;
+    let view = if is_prefix { View::Writes } else { View::Versions };
+    let history: History = answer(call.scoped(request.query("view", view))).await?;
     let request = client.put(&format!("{PURGE_PATH}{name}")).query("recurse", is_prefix);
     answer::<bool>(call.scoped_to_datacenter(request)).await?;
     let (subject, advice) =
@@ -141,9 +147,14 @@ async fn list(call: &Call, client: &Client, name: &str, is_json: bool) -> Result
     };
     let request = call.scoped(client.get(&format!("{HISTORY_PATH}{name}"))).query("recurse", is_prefix);
     let history: History = answer(with_numbers(call, request.query("view", view), &["limit", "offset"])).await?;
+    let gap = (history.unknown_deletions > 0).then(|| {
+        let deletions = counted(history.unknown_deletions as usize, "deletion");
+        format!("The servers that have answered lack {deletions} of the last day, perhaps of these keys")
+    });
     if history.prefixes.is_empty() && history.total == 0 {
         let advice = format!("turn it on with `{} kv history -enable PREFIX`", call.program);
         let trash = match history.trash.map(|trash| trash.contents) {
+            _ if let Some(gap) = &gap => gap,
             None => "The trash is off too",
             Some(None) => "Recursive deletes are in the trash for a day, which only a token with acl:write may read",
             Some(Some(_)) if is_prefix => "The trash has no recursive delete of these keys",
@@ -161,7 +172,8 @@ async fn list(call: &Call, client: &Client, name: &str, is_json: bool) -> Result
         total if total > listed => format!("{} more: continue with -offset={listed}, or raise -limit", total - listed),
         _ => String::new(),
     };
-    Ok(Output { stderr, ..output })
+    let notes: Vec<String> = [stderr].into_iter().filter(|it| !it.is_empty()).chain(gap).collect();
+    Ok(Output { stderr: notes.join("\n"), ..output })
 }
 
 fn table(versions: &[Version]) -> Output {
@@ -184,6 +196,7 @@ fn table(versions: &[Version]) -> Output {
 
 fn shown_value(version: &Version) -> String {
     match std::str::from_utf8(&version.value) {
+        _ if version.dropped => "(deleted, and dropped from the trash)".to_owned(),
         _ if version.deleted => "(deleted)".to_owned(),
         _ if version.purged => "(purged)".to_owned(),
         Ok(text) => match text.char_indices().nth(VALUE_CHARS_SHOWN) {
@@ -194,7 +207,7 @@ fn shown_value(version: &Version) -> String {
     }
 }
 
-fn status(prefixes: &[Prefix], trash: Option<TrashStatus>) -> Output {
+fn status(prefixes: &[Prefix]) -> Output {
     let mut rows = vec![row(["Prefix", "Versions", "Bytes", "MaxAge", "SinceIndex", "SinceTime"])];
     for prefix in prefixes {
         rows.push([
@@ -206,15 +219,29 @@ fn status(prefixes: &[Prefix], trash: Option<TrashStatus>) -> Output {
             prefix.since_time.to_string(),
         ]);
     }
-    let trash = match trash {
-        None => "The trash is off, or waits until all servers are upgraded".to_owned(),
-        Some(TrashStatus { max_bytes, contents: None }) => format!("The trash is on, with up to {max_bytes} bytes"),
-        Some(TrashStatus { max_bytes, contents: Some(it) }) => {
-            format!("The trash is on, with {}/{max_bytes} bytes; recursive deletes in it: {}", it.bytes, it.deletions)
-        }
+    Output::success(columns(&rows))
+}
+
+async fn trash_status(call: &Call, client: &Client, trash: Option<TrashStatus>) -> Result<String, Output> {
+    let Some(TrashStatus { max_bytes, contents, .. }) = trash else {
+        return Ok("The trash is off, or waits until all servers are upgraded".to_owned());
     };
-    // Standard output has only the table, for scripts.
-    Output { stderr: trash, ..Output::success(columns(&rows)) }
+    let Some(TrashContents { bytes, deletions }) = contents else {
+        return Ok(format!("The trash is on, with up to {max_bytes} bytes"));
+    };
+    let servers: Vec<ServerTrash> =
+        answer(call.scoped_to_datacenter(client.get(HISTORY_PATH).query("trash", ""))).await?;
+    let summary = format!("The trash is on, with {bytes}/{max_bytes} bytes; recursive deletes in it: {deletions}");
+    Ok([summary].into_iter().chain(servers.iter().flat_map(server_lines)).collect::<Vec<_>>().join("\n"))
+}
+
+fn server_lines(server: &ServerTrash) -> Vec<String> {
+    let ServerTrash { node, error, deletions, bytes, max_bytes, dropped_deletions, states, dropped_states } = server;
+    let kept = format!("{bytes}/{max_bytes} bytes; deletions kept: {deletions}, dropped: {dropped_deletions}");
+    let mut lines = vec![error.as_ref().map_or(kept, |error| format!("unknown: {error}"))];
+    lines.extend(states.iter().map(|file| format!("keeps {file}")));
+    lines.extend(dropped_states.iter().map(|file| format!("has dropped {file}")));
+    lines.iter().map(|line| format!("  {}: {}", clean(node), clean(line))).collect()
 }
 
 fn shown_prefix(prefix: &str) -> String {
@@ -242,7 +269,7 @@ pub(super) async fn answer<T: DeserializeOwned>(request: Request<'_>) -> Result<
     let failed = failure("Error querying the history");
     let answer = request.send_any().await.map_err(&failed)?;
     match answer.status() {
-        200 => answer.json().await.map_err(&failed),
+        200 | 206 => answer.json().await.map_err(&failed),
         400 | 409 => Err(Output::failure(format!("Error! {}", clean(answer.text().await.map_err(&failed)?.trim())))),
         404 => Err(Output::failure("Error! This agent has no history of keys: ask an agent of Quorate")),
         _ => Err(failed(answer.into_error().await)),

@@ -2,6 +2,7 @@
 
 use agent_runtime::clock;
 use shared_api::kv_history::{RESTORE_PATH, RestorePlan};
+use shared_api::trash::{Deletions, Report};
 use shared_go::flags::{Flag, Kind};
 use shared_text::format::{clean, counted};
 use shared_time::WallTime;
@@ -13,8 +14,9 @@ pub(super) const RESTORE: Command = Command {
     path: "kv restore",
     synopsis: "Puts keys back from the trash or their history",
     arguments: "[options] KEY_OR_PREFIX",
-    description: "  Undoes the last recursive delete of the keys, which the trash keeps for a\n  \
-            day. Keys that exist again stay as they are.\n\n      $ {program} kv restore -recurse app/\n\n  \
+    description: "  Undoes the newest deletion that covered the keys, which the trash keeps\n  \
+            for a day. Keys that exist again stay as they are. Exits with 1 if the\n  \
+            trash lacks some keys.\n\n      $ {program} kv restore -recurse app/\n\n  \
             With -index or -at, puts a key back as it was just after a write that\n  \
             \"kv history\" lists, or at a time. With -recurse it also deletes the keys\n  \
             that did not exist then. If no history knows that moment, it undoes only\n  \
@@ -58,10 +60,13 @@ async fn restore(call: &Call) -> Result<Output, Output> {
     let is_prefix = call.flags.is_on("recurse");
     let request = request.query_some("to-index", index).query_some("at", time).query("recurse", is_prefix);
     let plan: RestorePlan = answer(request).await?;
+    let code = plan.missing().is_some().into();
+    let missing =
+        plan.missing().map(|missing| format!("Error! The restore is not whole: {}", clean(&missing.to_string())));
     if is_json {
-        return format::json(&plan);
+        return Ok(Output { stderr: missing.unwrap_or_default(), code, ..format::json(&plan)? });
     }
-    let RestorePlan { created, updated, deleted, preview_index, changes, from_trash, existing } = &plan;
+    let RestorePlan { created, updated, deleted, preview_index, changes, from_trash, existing, trash } = &plan;
     let summary = format!("{}: {created} created, {updated} updated, {deleted} deleted", counted(plan.total(), "key"));
     let text = match plan.total() {
         0 if *from_trash => "Nothing to restore: the deleted keys exist again\n".to_owned(),
@@ -71,17 +76,28 @@ async fn restore(call: &Call) -> Result<Output, Output> {
             let lines: String = changes.iter().map(|it| format!("{} {}\n", it.action, clean(&it.key))).collect();
             format!("{lines}Would restore {summary}\nTo do just this, use {point}-preview-index={preview_index}\n")
         }
+        _ if missing.is_some() => format!("Restored only {summary}\n"),
         _ => format!("Success! Restored {summary}\n"),
     };
     let mut notes = Vec::new();
     if *from_trash && !point.is_empty() {
         notes.push("No history knows that moment, so this undoes only the later recursive deletes".to_owned());
     }
+    if let Some(Report { undone, others, .. }) = trash.as_deref() {
+        notes.extend(listed("From the trash", undone));
+        notes.extend(listed("Not undone; name a longer prefix, or give -index with one less than its index", others));
+    }
     if *existing > 0 {
         let keys = counted(*existing, "key");
         notes.push(format!("Left as they are, since they exist again: {keys}; `kv history KEY` shows a deleted value"));
     }
-    Ok(Output { stderr: notes.join("\n"), ..Output::success(text) })
+    notes.extend(missing);
+    Ok(Output { stderr: notes.join("\n"), code, ..Output::success(text) })
+}
+
+fn listed(title: &str, deletions: &Deletions) -> Option<String> {
+    let lines: String = deletions.lines().map(|line| format!("\n  {}", clean(&line))).collect();
+    (deletions.total > 0).then(|| format!("{title}:{lines}"))
 }
 
 /// Converts an age to an absolute time. Any other text is passed on unchanged for the agent to validate.

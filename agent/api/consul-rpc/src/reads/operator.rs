@@ -1,6 +1,7 @@
-//! Reads of autopilot's configuration and the usage.
+//! Reads of autopilot's configuration, the usage and the last restore.
 
 use agent_backend::calls::operator::{AutopilotGet, Usage};
+use agent_backend::calls::replication::LastRestore;
 use agent_rpc::msgpack::encode;
 use serde::Deserialize;
 use shared_api::operator::AutopilotConfiguration;
@@ -22,4 +23,9 @@ pub(crate) async fn usage(_: &Context, mut incoming: Incoming) -> Answered {
     let Args { global } = incoming.take_arguments()?;
     let (meta, usage) = incoming.read(Usage).await?;
     Ok(meta.with("Usage", &incoming.backend.usage_by_datacenter(usage, global).await?))
+}
+
+pub(crate) async fn last_restore(_: &Context, incoming: Incoming) -> Answered {
+    let (meta, index) = incoming.read(LastRestore).await?;
+    Ok(meta.with("RestoreIndex", &index))
 }

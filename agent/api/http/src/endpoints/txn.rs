@@ -9,9 +9,11 @@ use axum::response::Response;
 use futures_util::FutureExt;
 use serde::Serialize;
 use shared_api::prepared_query::BodyMeta;
+use shared_api::trash::PLAN;
 use shared_api::txn::{self as api, TxnError};
 
 use super::convert;
+use super::kv::history::number;
 use super::kv::{large_json, validate_key};
 use crate::handler::error::{Error, ErrorResponse};
 use crate::handler::params::parent_segments;
@@ -74,8 +76,20 @@ async fn write(request: &ApiRequest, transaction: Transaction) -> Result<Respons
         request.backend.check_path()?;
         return respond(request, Err(transaction.errors), None).await;
     }
-    let outcome = request.backend.apply(Txn(transaction.operations)).await?;
+    let outcome = match number(request, PLAN, 0, u64::MAX)? {
+        Some(plan) => write_planned(request, transaction.operations, plan).boxed().await?,
+        None => request.backend.apply(Txn(transaction.operations)).await?,
+    };
     respond(request, to_api(outcome), None).await
+}
+
+/// A plan only concerns the trash, so servers that cannot keep its deletions get the transaction without it.
+async fn write_planned(request: &ApiRequest, operations: Vec<TxnOp>, plan: u64) -> Result<TxnOutcome, Error> {
+    let planned = operations.iter().cloned().chain([TxnOp::Plan(plan)]).collect();
+    match request.backend.apply(Txn(planned)).await {
+        Err(error) if error.is_unsupported() => Ok(request.backend.apply(Txn(operations)).await?),
+        outcome => Ok(outcome?),
+    }
 }
 
 async fn query(request: &ApiRequest, transaction: Transaction) -> Result<Response, ErrorResponse> {

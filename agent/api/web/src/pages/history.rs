@@ -1,5 +1,6 @@
 //! The history of keys: the versions of one, or the writes and the deleted keys below a folder.
 
+use agent_backend::Consistency;
 use agent_store::history::{HistoryQuery, Selection};
 use maud::{Html, html};
 use shared_acl::Resource;
@@ -9,6 +10,7 @@ use shared_cluster::mark::Mark;
 use shared_i18n::t;
 use shared_text::format;
 
+use super::restore;
 use crate::diff;
 use crate::elements::{self, Clock, Column, column, folders, marked, shown, text};
 use crate::failure::Failure;
@@ -40,7 +42,7 @@ pub(super) async fn page(request: PageRequest) -> PageResult {
     // Read one version more than the page shows, because the last diff needs its predecessor.
     let limit = if view == Rows::Versions { VERSIONS_MAX + 1 } else { ROWS as usize };
     let query = HistoryQuery { keys, view, offset: offset as usize, limit };
-    let history = request.reader.read(query.clone()).await?;
+    let history = read(&request, query.clone()).await?;
     View::new(move |scene| Drawn {
         title: format!("{} {}", t!("History"), shown(query.keys.name())).trim_end().to_owned(),
         content: draw(scene, &query, &history),
@@ -61,7 +63,13 @@ pub(super) fn selection(request: &PageRequest) -> Result<Selection, Failure> {
 /// `None` if that is unknown, as for another datacenter.
 pub(super) async fn status(request: &PageRequest, name: &str) -> Option<History> {
     let query = HistoryQuery { keys: Selection::Key(name.to_owned()), view: Rows::Versions, offset: 0, limit: 0 };
-    request.reader.read(query).await.ok()
+    read(request, query).await.ok()
+}
+
+/// Reads the history together with the trash.
+pub(super) async fn read(request: &PageRequest, query: HistoryQuery) -> Result<History, Failure> {
+    let history = request.reader.read(query.clone()).await?;
+    Ok(agent_undo::add_trash(&request.reader.backend, &query, history, Consistency::Stale).await?)
 }
 
 /// Draws the tabs that switch between a folder's writes and its deleted keys.
@@ -123,6 +131,10 @@ fn draw(scene: &Scene<'_>, query: &HistoryQuery, history: &History) -> Html {
         div {
             @for prefix in &history.prefixes { (reach(prefix)) }
             @if history.trash.is_some() { p .faint { (trash_note()) } }
+            @if history.unknown_deletions > 0 {
+                @let count = format::count(history.unknown_deletions);
+                p { (marked(Mark::Unknown, &t!("Deletions that no reachable server knows, perhaps of these keys: {count}.", count))) }
+            }
         }
         @if !history.prefixes.is_empty() || history.total > 0 {
             @if history.versions.is_empty() { p .empty { (t!("none")) } }
@@ -172,7 +184,7 @@ fn versions(links: &Links, query: &HistoryQuery, history: &History) -> Html {
                     span .wide { (author(version)) }
                     @if version.deleted { (marked(Mark::Failed, t!("deleted"))) }
                     @else if is_current { (marked(Mark::Good, t!("Current value"))) }
-                    @else if !version.purged { a href=(links.restore(&query.keys, version.index)) { (t!("Restore")) } }
+                    @else if !version.purged { a href=(links.restore(&query.keys, Some(version.index))) { (t!("Restore")) } }
                 }
                 @if before.is_some() || has_oldest { (difference(before, Some(version))) }
                 @else { (diff::note(t!("the history is too large for a diff here"))) }
@@ -186,9 +198,9 @@ fn writes(links: &Links, query: &HistoryQuery, history: &History) -> Html {
     let folder = query.keys.name();
     let row = |version: &Version| {
         let key = Selection::Key(version.key.clone());
-        let (keys, action) = match query.view {
-            Rows::Deleted => (key.clone(), t!("Restore")),
-            _ => (Selection::Prefix(history.recorded_part(folder, version).to_owned()), t!("Restore folder")),
+        let keys = match query.view {
+            Rows::Deleted => key.clone(),
+            _ => Selection::Prefix(history.recorded_part(folder, version).to_owned()),
         };
         html! {
             tr data-key={ (version.index) " " (version.key) } {
@@ -200,7 +212,13 @@ fn writes(links: &Links, query: &HistoryQuery, history: &History) -> Html {
                     @if version.keys > 1 { " " (t!("and {count} more", count = format::count(version.keys as u64 - 1))) }
                 }
                 td .wide { (author(version)) }
-                td { a href=(links.restore(&keys, version.index.saturating_sub(1))) { (action) } }
+                td {
+                    a href=(links.restore(&keys, Some(version.index.saturating_sub(1)))) {
+                        @if query.view == Rows::Deleted { (t!("Restore")) }
+                        @else { (t!("Restore folder")) " " (text(&restore::name(&keys))) }
+                    }
+                    @if version.dropped { " " (marked(Mark::Failed, t!("dropped from the trash"))) }
+                }
             }
         }
     };

@@ -76,5 +76,5 @@ async fn join(request: &PageRequest, text: &str, wan: bool) -> Result<Notice, Re
     }
     let mark = if texts.is_empty() { Mark::Good } else { Mark::Warning };
     texts.insert(0, request.say(|| t!("joined through {address}", address = joined.join(", "))));
-    Ok(Notice { mark, text: texts.join("; ") })
+    Ok(Notice::new(mark, texts.join("; ")))
 }

@@ -73,7 +73,7 @@ pub(super) async fn send(request: &PageRequest, key: &str, change: &ChangeReques
 }
 
 fn written(request: &PageRequest, key: &str) -> Notice {
-    Notice { mark: Mark::Good, text: request.say(|| t!("{key} was written", key = shown(key))) }
+    Notice::new(Mark::Good, request.say(|| t!("{key} was written", key = shown(key))))
 }
 
 async fn missing(request: &PageRequest, key: String, editor: Editor) -> PageResult {

@@ -4,6 +4,7 @@
 //! a write between those two requests goes unnoticed.
 
 use agent_backend::calls::kv::{KvGet, KvKeys};
+use agent_store::history::Selection;
 use bytes::Bytes;
 use maud::{Html, html};
 use shared_acl::Resource;
@@ -61,13 +62,16 @@ async fn dialog(request: PageRequest, deletion: Deletion) -> PageResult {
     let may_hide_a_lock = deletion.value.is_none() && !sees_all_locks;
     let confirmation = deletion.loss().confirmation(name).or_words_if(may_hide_a_lock, &deletion.loss().words(name));
     let form = Form::new(&request).based_on(deletion.index).confirmed_by(confirmation);
+    let status = history::status(&request, name).await;
     if form.submitted()?.is_some() {
         key::send(&request, name, &deletion.change()).await?;
         let (parent, _) = split_key(name);
         let text = request.say(|| t!("{key} was deleted", key = shown(name)));
-        return Ok(request.done(&request.links.key(parent, None), Notice { mark: Mark::Good, text }));
+        let reads_trash = status.and_then(|status| status.trash?.contents).is_some();
+        let is_in_trash = reads_trash && deletion.value.is_none();
+        let undo = is_in_trash.then(|| request.links.restore(&Selection::Prefix(name.clone()), None));
+        return Ok(request.done(&request.links.key(parent, None), Notice { mark: Mark::Good, text, undo }));
     }
-    let status = history::status(&request, name).await;
     let draw = move |scene: &Scene<'_>| {
         let name = &deletion.name;
         let is_folder = deletion.value.is_none();

@@ -183,7 +183,7 @@ impl Dialog {
         let mark = if warning.is_some() { Mark::Warning } else { Mark::Good };
         let text = warning.unwrap_or_else(|| request.say(|| t!("{change}: done", change = change())));
         let page = if self.change.prunes() { request.links.page(&["nodes"]) } else { request.links.node(name) };
-        Ok(request.done(&page, Notice { mark, text }))
+        Ok(request.done(&page, Notice::new(mark, text)))
     }
 
     fn draw(&self, scene: &Scene<'_>, form: &Form) -> Html {

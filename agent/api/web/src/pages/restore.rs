@@ -1,12 +1,15 @@
-//! The dialog that restores a key or a folder from the history. The form carries the index of its preview, so the
+//! The dialog that restores a key or a folder from the history or the trash. The form carries the index of its preview, so the
 //! servers make exactly the previewed changes or none.
 
 use std::borrow::Cow;
 
+use agent_backend::Consistency;
 use agent_store::history::{HistoryQuery, Point, RestoreTarget, Selection};
+use agent_undo::UndoError;
 use axum::http::StatusCode;
 use maud::{Html, html};
 use shared_api::kv_history::{Action, History, RESTORE_PATH, RestorePlan, View as Rows};
+use shared_api::trash::{Deletions, Missing};
 use shared_cluster::change_request::key_argument;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::Confirmation;
@@ -28,13 +31,18 @@ const VERSIONS_MAX: usize = 1_000;
 
 pub(super) async fn page(request: PageRequest) -> PageResult {
     let keys = history::selection(&request)?;
-    let index = request.parameter("to-index").and_then(|index| index.parse::<u64>().ok());
-    let index = index.ok_or(Failure::InvalidParameter("to-index"))?;
+    let index = request.parameter("to-index").map(str::parse::<u64>).transpose();
+    let index = index.map_err(|_| Failure::InvalidParameter("to-index"))?;
     let query = |limit| HistoryQuery { keys: keys.clone(), view: Rows::Versions, offset: 0, limit };
-    let plan = request.reader.read(RestoreTarget { keys: keys.clone(), point: Some(Point::Index(index)) }).await?;
+    let target = RestoreTarget { keys: keys.clone(), point: index.map(Point::Index) };
+    let of_history = request.reader.read(target.clone()).await?;
+    let plan = match agent_undo::preview(&request.reader.backend, &target, of_history, Consistency::Stale).await {
+        Err(UndoError::Backend(error)) => return Err(error.into()),
+        plan => plan,
+    };
     // Read the versions after the plan, so that a write between the two reads makes the restore fail.
     let versions = match keys {
-        Selection::Key(_) => Some(request.reader.read(query(VERSIONS_MAX)).await?),
+        Selection::Key(_) => Some(history::read(&request, query(VERSIONS_MAX)).await?),
         Selection::Prefix(_) => None,
     };
     let changes = plan.as_ref().ok().map(|plan| {
@@ -46,13 +54,22 @@ pub(super) async fn page(request: PageRequest) -> PageResult {
         let result = send(&request, &keys, index, fields.text("cas")).await;
         // Wait until this server is up to date, so that a new preview includes the write that made the restore fail.
         request.reader.settle(query(0)).await;
-        result?;
-        let text = request.say(|| t!("{name}: restored to index {index}", name = name(&keys), index));
-        return Ok(request.done(&request.links.history(&keys), Notice { mark: Mark::Good, text }));
+        let notice = match (result?.missing(), index) {
+            (Some(missing), _) => Notice::new(Mark::Failed, request.say(|| not_whole(missing))),
+            (None, None) => Notice::new(Mark::Good, request.say(|| t!("{name}: restored", name = name(&keys)))),
+            (None, Some(index)) => Notice::new(
+                Mark::Good,
+                request.say(|| t!("{name}: restored to index {index}", name = name(&keys), index)),
+            ),
+        };
+        return Ok(request.done(&request.links.history(&keys), notice));
     }
     let status = if plan.is_ok() { StatusCode::OK } else { StatusCode::CONFLICT };
     let draw = move |scene: &Scene<'_>| {
-        let title = t!("Restore {name} to index {index}", name = name(&keys), index);
+        let title = match index {
+            Some(index) => t!("Restore {name} to index {index}", name = name(&keys), index),
+            None => format!("{} {}", t!("Restore"), name(&keys)),
+        };
         let back = html! { p { a .button href=(scene.links.history(&keys)) { (t!("Back")) } } };
         let content = html! {
             h1 { (text(&title)) }
@@ -71,34 +88,36 @@ pub(super) async fn page(request: PageRequest) -> PageResult {
     View { status, ..View::new(draw) }.reply()
 }
 
-async fn send(request: &PageRequest, keys: &Selection, index: u64, cas: &str) -> Result<(), Refusal> {
+async fn send(request: &PageRequest, keys: &Selection, index: Option<u64>, cas: &str) -> Result<RestorePlan, Refusal> {
     let is_prefix = matches!(keys, Selection::Prefix(_));
     // `cas` is passed on unchecked, because the API refuses an empty value.
     let cas = url::query(cas);
-    let target = format!("{RESTORE_PATH}{}?recurse={is_prefix}&to-index={index}&cas={cas}", url::path(keys.name()));
+    let point = index.map(|index| format!("&to-index={index}")).unwrap_or_default();
+    let target = format!("{RESTORE_PATH}{}?recurse={is_prefix}{point}&cas={cas}", url::path(keys.name()));
     match change::call(request, "PUT", &target, String::new()).await {
         Err(Refusal::Unaddressable) => Err(Refusal::Invalid(
             request.say(|| t!("Consul's API cannot address {name}: choose a folder above", name = name(keys))),
         )),
-        result => result.map(|_| ()),
+        result => serde_json::from_str(&result?.body).map_err(|error| Refusal::Unknown { cause: error.to_string() }),
     }
 }
 
-fn name(keys: &Selection) -> Cow<'_, str> {
+pub(super) fn name(keys: &Selection) -> Cow<'_, str> {
     if keys.name().is_empty() { t!("all keys").into() } else { shown(keys.name()) }
 }
 
-fn preview(keys: &Selection, index: u64, plan: &RestorePlan, versions: Option<&History>) -> Html {
+fn preview(keys: &Selection, index: Option<u64>, plan: &RestorePlan, versions: Option<&History>) -> Html {
     let is_prefix = matches!(keys, Selection::Prefix(_));
     let recurse = if is_prefix { " -recurse" } else { "" };
     let argument = key_argument(keys.name());
-    let command = format!("agent kv restore{recurse} -index={index} -preview-index={} {argument}", plan.preview_index);
+    let point = index.map(|index| format!(" -index={index}")).unwrap_or_default();
+    let command = format!("agent kv restore{recurse}{point} -preview-index={} {argument}", plan.preview_index);
     html! {
         (hidden("cas", &plan.preview_index.to_string()))
         @if plan.from_trash { (trash_notes(plan)) }
         @else if is_prefix { p { (marked(Mark::Warning, t!("This undoes all later writes of these keys."))) } }
         (changes(plan))
-        @if let Some(versions) = versions { (difference(versions, index, plan)) }
+        @if let Some((versions, index)) = versions.zip(index) { (difference(versions, index, plan)) }
         p { (marked(Mark::Good, t!("one new write, refused if a key has changed since this preview"))) }
         p { span .faint { (t!("command")) } " " code { (text(&command)) } }
     }
@@ -111,7 +130,21 @@ fn trash_notes(plan: &RestorePlan) -> Html {
         @if plan.existing > 0 {
             p { (marked(Mark::Warning, &t!("Keys that exist again, and stay as they are: {count}.", count))) }
         }
+        @if let Some(report) = &plan.trash {
+            (deletions(t!("deletions to undo"), &report.undone))
+            (deletions(t!("other deletions, which stay"), &report.others))
+            @if let Some(missing) = &report.missing { p { (marked(Mark::Failed, &not_whole(missing))) } }
+        }
     }
+}
+
+fn deletions(title: &str, deletions: &Deletions) -> Html {
+    let lines: Vec<_> = deletions.newest.iter().map(|it| shown(&it.to_string()).into_owned().into()).collect();
+    html! { @if deletions.total > 0 { (key_list(Mark::Quiet, title, &lines, deletions.total)) } }
+}
+
+fn not_whole(missing: &Missing) -> String {
+    t!("The restore is not whole: {missing}", missing)
 }
 
 /// Lists the keys by action, so that thousands of created keys cannot hide a deleted one.

@@ -112,7 +112,7 @@ async fn end(request: PageRequest, session: Arc<Session>, locks: u32) -> PageRes
         change::send(&request, &ChangeRequest::EndSession { id: id.to_string() }).await?;
         request.reader.settle(SessionGet { id }).await;
         let text = request.say(|| t!("session ended: {name}", name = lock::name(&session)));
-        return Ok(request.done(&request.links.page(&["sessions"]), Notice { mark: Mark::Good, text }));
+        return Ok(request.done(&request.links.page(&["sessions"]), Notice::new(Mark::Good, text)));
     }
     let draw = move |scene: &Scene<'_>| {
         let name = lock::name(&session);

@@ -51,7 +51,7 @@ async fn destination(request: &PageRequest, secret: &str) -> String {
         return to;
     }
     let text = request.say(|| t!("You are signed in, but this token may not open {page}.", page = to));
-    request.with_notice(&links.here, Notice { mark: Mark::Warning, text })
+    request.with_notice(&links.here, Notice::new(Mark::Warning, text))
 }
 
 /// Reads the user's own ACL token, which needs no permission.

@@ -24,6 +24,7 @@ use crate::requests::operations::raft::{ListPeers, Reconfigure, RemovePeer, Serv
 use crate::requests::operations::read_index::ReadIndex;
 use crate::requests::operations::session::RenewSession;
 use crate::requests::operations::snapshot::{FindKeptState, OpenSnapshot, OpenedSnapshot, ReadSnapshot};
+use crate::requests::operations::trash::SearchTrash;
 use crate::requests::wire::{CaRequest, Envelope, Request, Response};
 use crate::requests::writes::Written;
 use crate::requests::{Consistency, Error, Reply, RequestKind};
@@ -107,6 +108,12 @@ impl Backend {
                 match FindKeptState::from_arguments(&arguments) {
                     Some(find) => self.operation(origin, find, FindKeptState::response),
                     None => refusal(format!("{method} needs the ID of a restore")),
+                }
+            }
+            Request::Call { method, arguments, .. } if method == SearchTrash::METHOD => {
+                match payload::decode_untrusted::<SearchTrash>(&arguments) {
+                    Ok(search) => self.operation(origin, search, SearchTrash::response),
+                    Err(error) => refusal(format!("decode the arguments of {method}: {error}")),
                 }
             }
             Request::Call { method, arguments, consistency, min_index, wait_ms, known, rows } => {

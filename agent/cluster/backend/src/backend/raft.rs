@@ -29,6 +29,21 @@ impl Backend {
         })
     }
 
+    /// The IDs and names of the live servers, for requests that only a certain one can answer. The nearest is first.
+    pub fn servers_by_preference(&self) -> Vec<(Uuid, String)> {
+        let own = self.local_server().map(|server| (server.id(), self.node_name().to_owned()));
+        let (live, _) = self.servers().live_and_known();
+        let live = live.into_iter().filter_map(|server| Some((server.id.parse().ok()?, server.name)));
+        own.clone().into_iter().chain(live.filter(|(id, _)| own.as_ref().is_none_or(|(own, _)| own != id))).collect()
+    }
+
+    /// The names of the servers that gossip knows, and does not take for alive.
+    pub fn failed_servers(&self) -> Vec<String> {
+        let live = self.servers_by_preference();
+        let (_, known) = self.servers().live_and_known();
+        known.into_iter().map(|server| server.name).filter(|name| live.iter().all(|(_, live)| live != name)).collect()
+    }
+
     /// Reads the Raft configuration for operators. Consul: each server's last index is taken from autopilot's latest
     /// report, and is 0 if there is no report.
     pub async fn raft_configuration(&self, consistency: Consistency) -> Result<RaftConfiguration, Error> {

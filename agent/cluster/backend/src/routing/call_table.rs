@@ -7,7 +7,8 @@ use futures_util::future::BoxFuture;
 
 use crate::requests::calls::lazy_answer::LazyAnswer;
 use crate::requests::calls::{
-    AskConsul, acl, ca, catalog, coordinate, health, kv, login, operator, prepared_query, replication, session, txn,
+    AskConsul, acl, ca, catalog, coordinate, health, kv, login, operator, prepared_query, replication, session, trash,
+    txn,
 };
 use crate::requests::wire::Response;
 use crate::requests::{Error, ReadOptions, Reply};
@@ -113,9 +114,12 @@ calls! {
     replication::PolicyBatch,
     replication::TokenBatch,
     replication::MeshRecords,
+    replication::LastRestore,
     session::SessionGet,
     session::SessionList,
     session::NodeSessions,
+    trash::ReadLedger,
+    trash::HistoryWithTrash,
     txn::ReadOnlyTxn,
 }
 

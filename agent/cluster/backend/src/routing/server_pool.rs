@@ -286,6 +286,12 @@ impl ServerPool {
         self.lock().order.iter().find(|server| server.id == id).map(|server| server.address)
     }
 
+    /// The live servers in the order in which they are tried, and all that gossip knows.
+    pub(crate) fn live_and_known(&self) -> (Vec<ServerEntry>, Vec<ServerEntry>) {
+        let rotation = self.lock();
+        (rotation.order.clone(), rotation.known.clone())
+    }
+
     /// The newest format of the replicated state that a server reads. None when gossip does not know the server.
     pub(crate) fn format_of(&self, id: &str) -> Option<u32> {
         self.lock().known.iter().find(|server| server.id == id).map(|server| server.format)

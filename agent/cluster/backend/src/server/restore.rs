@@ -19,6 +19,8 @@ impl LocalServer {
         commit: &mut RestoreCommand,
         hold_until: Moment,
     ) -> Result<(), AttemptError> {
+        // The archive may turn the trash off, which only the ledger takes over.
+        self.start_trash().await;
         // A new leader may not have applied the pieces yet.
         self.barrier(hold_until).await?;
         let view = self.store();

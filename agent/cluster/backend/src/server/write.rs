@@ -58,14 +58,14 @@ impl LocalServer {
             Decision::Refused(reason) => return Err(AttemptError::refused(reason)),
             Decision::Outcome(outcome) => return Ok((0, outcome)),
         }
-        let starts_trash = view.trash_limit().is_none() && command.deletes_tree();
-        let is_recorded = view.may_record(command);
+        let starts_trash = view.trash_ledger().is_none() && command.fills_trash();
+        let is_recorded = starts_trash || view.may_record(command);
         let is_listed = |author: &TokenInfo| self.author_quota.lock().admits(&author.accessor, command, clock::now());
         let author = token.as_ref().and_then(|token| token.token()).filter(|author| is_recorded || is_listed(author));
         let adapted = if is_secondary { keeping_replicated_acls(command) } else { None };
         drop(view);
         if starts_trash {
-            self.size_trash().boxed().await;
+            self.start_trash().boxed().await;
         }
         if is_recorded && restores_by_time(command) {
             self.check_log_time().boxed().await?;

@@ -8,6 +8,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, io};
 
+use agent_runtime::reclaim;
+pub(crate) use agent_runtime::reclaim::is_no_space;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use shared_files::{Access, IfExists};
 
@@ -30,7 +32,7 @@ pub(crate) trait Disk: Send + Sync + 'static {
     fn sync(&self) -> io::Result<()>;
     /// The directory's path, for messages.
     fn place(&self) -> String;
-    /// The free space of the file system, if it reports any size. A quota may allow less.
+    /// The free space of the file system with the room that undo gives up, if it reports any size. A quota may allow less.
     fn free_bytes(&self) -> Option<u64> {
         None
     }
@@ -53,11 +55,6 @@ pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
     tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
-}
-
-/// Whether an operation failed for lack of space, so that a retry may succeed.
-pub(crate) fn is_no_space(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
 /// Fills `into`, or fails.
@@ -102,7 +99,7 @@ impl Disk for RealDisk {
 
     fn create(&self, name: &str, size: u64) -> io::Result<Arc<dyn File>> {
         let path = self.dir.join(name);
-        let file = shared_files::create(&path, Access::Owner, IfExists::Fail)?;
+        let file = reclaim::retry(|| shared_files::create(&path, Access::Owner, IfExists::Fail))?;
         let file = RealFile { file };
         if let Err(error) = file.extend(size) {
             // An error of this cleanup is ignored, so that the first error is reported.
@@ -140,7 +137,7 @@ impl Disk for RealDisk {
     }
 
     fn free_bytes(&self) -> Option<u64> {
-        shared_files::space::free_bytes(&self.dir)
+        Some(shared_files::space::free_bytes(&self.dir)?.saturating_add(reclaim::bytes()))
     }
 }
 
@@ -168,7 +165,7 @@ impl File for RealFile {
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        self.file.write_all_at(bytes, offset)
+        reclaim::retry(|| self.file.write_all_at(bytes, offset))
     }
 
     fn extend(&self, size: u64) -> io::Result<()> {
@@ -176,7 +173,7 @@ impl File for RealFile {
         if size <= old {
             return Ok(());
         }
-        match shared_files::space::allocate(&self.file, old, size - old) {
+        match reclaim::retry(|| shared_files::space::allocate(&self.file, old, size - old)) {
             Ok(()) => Ok(()),
             // The file system cannot allocate ahead. A sparse file is as correct, only slower to sync.
             Err(error) if error.kind() == io::ErrorKind::Unsupported => self.file.set_len(size),

@@ -99,14 +99,18 @@ impl From<WriteId> for (u64, u64) {
 ///    The empty maps of a node.
 /// 8. The trash. Check-and-set for ACL objects and prepared queries. A status in another case raises the index of its
 ///    state.
-pub const FORMAT: u32 = 8;
+/// 9. The trash leaves the state, which keeps its ledger; the plans of transactions.
+pub const FORMAT: u32 = 9;
 
 /// The format of the previous release, which every server of a running cluster reads. A stored state may have any
 /// earlier one, and its log is replayed by the rules of that format.
 pub const FORMAT_MIN: u32 = 7;
 
-/// The format with the trash, which keeps the keys of recursive deletes.
-pub const TRASH_FORMAT: u32 = 8;
+/// The format with the ledger of the trash.
+pub const LEDGER_FORMAT: u32 = 9;
+
+/// The format whose state has the trash itself.
+pub(crate) const TRASH_FORMAT: u32 = 8;
 
 /// The format with [`Command::IfIndex`].
 const CAS_FORMAT: u32 = 8;
@@ -160,11 +164,13 @@ impl Command {
                 TxnOp::Node { node, .. } => format.max(of_node(node)),
                 TxnOp::Check { check, .. } => format.max(of_check(check)),
                 TxnOp::Read(TxnRead::GetOrEmpty { .. }) => format.max(4),
+                TxnOp::Plan(_) => format.max(LEDGER_FORMAT),
                 _ => format,
             }),
             Self::Restore(RestoreCommand::BeginFormat { format, .. }) => *format,
             Self::Restore(RestoreCommand::Piece { records, .. }) if !agent_legacy::state::is_positional(records) => 4,
             Self::Restore(RestoreCommand::CommitInSecondary { .. }) => 5,
+            Self::Restore(RestoreCommand::BeginKeys { .. } | RestoreCommand::Keep) => LEDGER_FORMAT,
             Self::PreparedQuery(PreparedQueryCommand::Create(query) | PreparedQueryCommand::Update(query))
                 if !query.service.failover.targets.is_empty() =>
             {
@@ -211,11 +217,13 @@ impl Command {
         }
     }
 
-    /// Whether the command is a recursive delete, or a transaction with one.
-    pub fn deletes_tree(&self) -> bool {
+    /// Whether the command is a recursive delete, or a transaction with one or of a plan.
+    pub fn fills_trash(&self) -> bool {
         match self.bare() {
             Self::Kv(command) => matches!(command, KvCommand::DeleteTree { .. }),
-            Self::Txn(ops) => ops.iter().any(|op| matches!(op, TxnOp::Kv(KvCommand::DeleteTree { .. }))),
+            Self::Txn(ops) => {
+                ops.iter().any(|op| matches!(op, TxnOp::Kv(KvCommand::DeleteTree { .. }) | TxnOp::Plan(_)))
+            }
             _ => false,
         }
     }
@@ -254,6 +262,7 @@ fn of_service(service: &ServiceFields) -> u32 {
 
 fn of_history(command: &HistoryCommand) -> u32 {
     match command {
+        HistoryCommand::StartLedger | HistoryCommand::Undelete(_) => LEDGER_FORMAT,
         HistoryCommand::SwitchTrash { .. } | HistoryCommand::LimitTrash { .. } => TRASH_FORMAT,
         HistoryCommand::Restore { target, sources, .. } if sources.has_trash() || target.point.is_none() => {
             TRASH_FORMAT
@@ -419,6 +428,10 @@ pub enum RestoreCommand {
     BeginFormat { id: Uuid, format: u32 },
     /// Like `Commit`, but keeps the policies, roles and global tokens that were copied from the primary datacenter.
     CommitInSecondary { id: Uuid, pieces: u32, checksum: u32, last_index: u64 },
+    /// Like `Begin`, for the keys of an [`Undelete`](crate::history::Undelete), which takes the place of `Commit`.
+    BeginKeys { id: Uuid },
+    /// Has the servers keep the current state as if a restore had replaced it. Changes nothing.
+    Keep,
 }
 
 /// Changes the autopilot configuration.

@@ -33,6 +33,9 @@ pub enum TxnOp {
         what: Deregistration,
         index: Option<u64>,
     },
+    /// Puts the keys that the transaction deletes into the trash, as one deletion with those of the other transactions
+    /// that have this ID. It comes last, and has no result.
+    Plan(u64),
 }
 
 /// An operation that changes nothing. A transaction of these alone is a query.

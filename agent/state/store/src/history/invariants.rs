@@ -1,6 +1,5 @@
-//! Asserts that the undo logs and the trash know their sizes, and keep to their limits.
+//! Asserts that the undo logs know their sizes, and keep to their limits.
 
-use super::trash::Trash;
 use super::undo_log::{UndoLog, version_bytes};
 use super::{Histories, PREFIXES_MAX};
 
@@ -11,7 +10,8 @@ impl Histories {
         let prefixes = self.logs.iter().map(|log| &log.head.prefix);
         assert!(prefixes.is_sorted_by(|one, next| one < next), "the undo logs are out of order");
         self.logs.iter().for_each(|log| log.assert_invariants());
-        self.trash.assert_invariants();
+        let has_two_trashes = self.ledger.is_some() && self.former_trash != Default::default();
+        assert!(!has_two_trashes, "the former trash outlasts the start of the ledger");
     }
 }
 
@@ -26,15 +26,6 @@ impl UndoLog {
     }
 }
 
-impl Trash {
-    fn assert_invariants(&self) {
-        let mut rebuilt = Self::default();
-        self.records().for_each(|record| rebuilt.load(record).expect("keys follow their deletion"));
-        assert_eq!(self.bytes(), rebuilt.bytes(), "the size of the trash differs from its sum");
-        assert!(self.bytes() <= self.room().unwrap_or(0), "the trash exceeds its limit");
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
@@ -42,7 +33,6 @@ mod tests {
     use shared_api::kv_history::Limits;
 
     use super::*;
-    use crate::key_tree::KeyTree;
     use crate::log_position::LogPosition;
 
     const AT: LogPosition = LogPosition { index: 1, time: 1 };
@@ -53,20 +43,6 @@ mod tests {
         let mut histories = Histories::default();
         histories.enable(AT, "a/".to_owned(), Limits::DEFAULT).unwrap();
         Arc::make_mut(&mut histories.logs[0]).bytes += 1;
-        histories.assert_invariants();
-    }
-
-    #[test]
-    #[should_panic(expected = "the trash exceeds its limit")]
-    fn a_deletion_in_a_trash_without_room_breaks_an_invariant() {
-        let mut keys = KeyTree::default();
-        keys.insert(Arc::default());
-        let mut trash = Trash::default();
-        trash.limit(1 << 20);
-        trash.keep(AT, None, "", &keys);
-        let mut histories = Histories::default();
-        // The first record has the limit.
-        trash.records().skip(1).for_each(|record| histories.trash.load(record).unwrap());
         histories.assert_invariants();
     }
 }

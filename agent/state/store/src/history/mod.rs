@@ -1,13 +1,15 @@
 //! The history of keys: for each enabled prefix, an undo log with the entries that writes have replaced.
 //!
 //! The value that a write left is in the key's next record, or in the table, so each value is kept once. Prefixes that
-//! overlap record independently. Recursive deletes also go to the trash, which lists and restores fall back on.
+//! overlap record independently. Recursive deletes also go to the trash, of which the state has only the ledger.
 
+mod deletion;
+mod former_trash;
 mod invariants;
+mod ledger;
 mod list;
 mod restore;
 mod timeline;
-mod trash;
 mod undelete;
 mod undo_log;
 
@@ -19,16 +21,19 @@ use serde::{Deserialize, Serialize};
 use shared_api::kv_history::{Author, Limits, Operation, Prefix};
 use shared_time::WallTime;
 
+pub use self::deletion::{DeletedKey, Deletion, DeletionHead, Found, Origin, common_prefix};
+use self::former_trash::FormerTrash;
+pub(crate) use self::former_trash::TrashRecord;
+pub use self::ledger::{Extent, Ledger, Purge};
 pub use self::list::HistoryQuery;
 pub use self::restore::{Point, RestoreTarget};
 pub use self::timeline::Tick;
-use self::trash::Trash;
-pub(crate) use self::trash::TrashRecord;
+pub use self::undelete::Undelete;
 pub use self::undo_log::HistoryRecord;
 use self::undo_log::{Head, Replaced, Undo, UndoLog};
 use crate::command::{Command, KvCommand, Outcome, TIMELINE_FORMAT};
 use crate::key_tree::KeyTree;
-use crate::log_position::LogPosition;
+pub use crate::log_position::LogPosition;
 use crate::record::KvEntry;
 use crate::{Changes, Damage, Store, Topic};
 
@@ -38,9 +43,14 @@ const PREFIXES_MAX: usize = 64;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HistoryCommand {
     /// Starts the history of a prefix, or changes the limits of one that is enabled.
-    Enable { prefix: String, limits: Limits },
+    Enable {
+        prefix: String,
+        limits: Limits,
+    },
     /// Drops the history of the prefix.
-    Disable { prefix: String },
+    Disable {
+        prefix: String,
+    },
     /// Erases the former values of these keys. An undo log keeps the record of who changed them, and when.
     Purge(Selection),
     /// Restores keys from their history. Refused if a selected key has changed after `preview_index`.
@@ -57,12 +67,19 @@ pub enum HistoryCommand {
     /// The leader's report on its clocks, by which versions age.
     Tick(Tick),
     /// Turns the trash on, or turns it off and empties it.
-    SwitchTrash { is_on: bool },
-    /// Sets the size of the trash, which the leader derives from its host. The first such command starts the trash.
-    LimitTrash { bytes: u64 },
+    SwitchTrash {
+        is_on: bool,
+    },
+    /// Sets the size of the trash of format 8. Only leaders of that format propose it.
+    LimitTrash {
+        bytes: u64,
+    },
+    /// Moves the trash out of the state. The leader proposes it once all servers can keep theirs in files.
+    StartLedger,
+    Undelete(Undelete),
 }
 
-/// The records that a read or a restore may use. The trash is not for every token that may read the keys.
+/// The records of the state that a read or a restore may use. The trash is not for every token that may read the keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Sources {
     #[default]
@@ -95,7 +112,7 @@ impl Selection {
         name
     }
 
-    fn contains(&self, key: &str) -> bool {
+    pub fn contains(&self, key: &str) -> bool {
         match self {
             Self::Key(name) => key == name,
             Self::Prefix(prefix) => key.starts_with(prefix),
@@ -103,8 +120,17 @@ impl Selection {
     }
 
     /// Whether a selected key can begin with `prefix`.
-    fn overlaps(&self, prefix: &str) -> bool {
+    pub fn overlaps(&self, prefix: &str) -> bool {
         self.name().starts_with(prefix) || self.contains(prefix)
+    }
+
+    /// Whether all keys that begin with `prefix` are selected.
+    pub fn contains_all_below(&self, prefix: &str) -> bool {
+        matches!(self, Self::Prefix(own) if prefix.starts_with(own))
+    }
+
+    fn encloses(&self, other: &Self) -> bool {
+        self == other || self.contains_all_below(other.name())
     }
 
     fn positions(&self, tree: &KeyTree) -> Range<usize> {
@@ -159,13 +185,28 @@ pub enum HistoryError {
         "this restore could not be undone, since it makes {versions} versions of {bytes} bytes: raise -max-versions and -max-bytes with `kv history -enable`"
     )]
     Irreversible { versions: u64, bytes: u64 },
+    #[error(
+        "the trash has had {} purges within a day: purge a prefix that encloses some of them, with -recurse",
+        ledger::PURGES_MAX
+    )]
+    TooManyPurges,
+    #[error("another restore began meanwhile, or this one took too long: restore the keys again")]
+    Displaced,
+}
+
+impl HistoryError {
+    /// Whether no history knows the point of a restore, so that only the trash can answer.
+    pub fn leaves_it_to_trash(&self) -> bool {
+        matches!(self, Self::InGap { .. } | Self::NotEnabled(_) | Self::NotInTrash(_) | Self::OutOfReach { .. })
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Histories {
     /// The undo log of each enabled prefix, ordered by prefix.
     logs: Vec<Arc<UndoLog>>,
-    pub(crate) trash: Trash,
+    pub(crate) ledger: Option<Arc<Ledger>>,
+    pub(crate) former_trash: FormerTrash,
     /// The index of the last change of any undo log, or of the trash.
     pub(crate) index: u64,
     /// The author of the command that is being applied. `None` at all other times.
@@ -233,15 +274,9 @@ impl Histories {
         }
     }
 
-    /// Puts the keys below `prefix`, which are about to be deleted, into the trash.
-    pub(crate) fn keep_in_trash(&mut self, at: LogPosition, prefix: &str, keys: &KeyTree, changes: &mut Changes) {
-        if self.trash.keep(at, self.author.as_ref(), prefix, keys) {
-            self.touch(at, changes);
-        }
-    }
-
     pub(crate) fn bytes(&self) -> usize {
-        usize::try_from(self.logs.iter().map(|log| log.bytes).sum::<u64>() + self.trash.bytes()).unwrap_or(usize::MAX)
+        usize::try_from(self.logs.iter().map(|log| log.bytes).sum::<u64>() + self.former_trash.bytes())
+            .unwrap_or(usize::MAX)
     }
 
     pub(crate) fn load(&mut self, record: HistoryRecord) -> Result<(), Damage> {
@@ -289,9 +324,16 @@ impl Histories {
         Ok(())
     }
 
-    fn purge(&mut self, keys: &Selection) -> Result<(), HistoryError> {
-        let was_in_trash = self.trash.purge(keys);
-        if !was_in_trash && !self.logs.iter().any(|log| log.overlaps(keys)) {
+    fn keeps_deletions(&self) -> bool {
+        self.ledger.as_ref().map_or(self.former_trash.room().is_some(), |ledger| !ledger.extent.is_off)
+    }
+
+    fn purge(&mut self, at: LogPosition, keys: &Selection) -> Result<(), HistoryError> {
+        let may_be_in_trash = match &mut self.ledger {
+            Some(ledger) => Arc::make_mut(ledger).purge(at, keys).map(|()| !ledger.extent.is_empty())?,
+            None => self.former_trash.purge(keys),
+        };
+        if !may_be_in_trash && !self.logs.iter().any(|log| log.overlaps(keys)) {
             return Err(HistoryError::NothingToPurge(keys.name().to_owned()));
         }
         for log in self.logs.iter_mut().filter(|log| log.overlaps(keys)) {
@@ -306,7 +348,7 @@ impl Store {
     pub fn may_record(&self, command: &Command) -> bool {
         let history = &self.kv.history;
         match command {
-            _ if command.deletes_tree() && history.trash.room().is_some() => true,
+            _ if command.fills_trash() && history.keeps_deletions() => true,
             _ if history.logs.is_empty() => false,
             Command::Kv(KvCommand::Set { key, .. } | KvCommand::Cas { key, .. }) => history.covers(key),
             Command::Kv(_) | Command::Txn(_) | Command::Session(_) | Command::History(_) => true,
@@ -319,24 +361,20 @@ impl Store {
         self.kv.history.logs.iter().map(|log| log.status())
     }
 
-    /// The size of the trash, also while it is off. `None` until the leader has set one.
-    pub fn trash_limit(&self) -> Option<u64> {
-        self.kv.history.trash.bytes_max()
-    }
-
-    pub fn trash_bytes(&self) -> u64 {
-        self.kv.history.trash.bytes()
+    /// Whether the state has the trash of format 8.
+    pub fn has_former_trash(&self) -> bool {
+        self.kv.history.former_trash.is_started()
     }
 
     /// Whether an undo log or the trash has something that ages.
     pub fn has_versions(&self) -> bool {
-        self.kv.history.bytes() > 0
+        self.kv.history.bytes() > 0 || self.trash_ledger().is_some_and(|ledger| !ledger.extent.is_empty())
     }
 
-    /// Whether applying this tick would expire at least one version in the key history, or a deletion in the trash.
+    /// Whether applying this tick would expire at least one version in the key history, or a deletion in the former trash.
     pub fn expires_versions(&self, tick: Tick) -> bool {
         let history = &self.kv.history;
-        history.trash.expires_by(tick)
+        history.former_trash.expires_by(tick)
             || history.logs.iter().any(|log| log.expiry().is_some_and(|expiry| expiry <= log.aged_by(tick)))
     }
 
@@ -383,16 +421,29 @@ impl Store {
         match command {
             HistoryCommand::Enable { prefix, limits } => history.enable(at, prefix, limits)?,
             HistoryCommand::Disable { prefix } => history.disable(prefix)?,
-            HistoryCommand::Purge(keys) => history.purge(&keys)?,
+            HistoryCommand::Purge(keys) => history.purge(at, &keys)?,
             HistoryCommand::Expire => {}
             HistoryCommand::Tick(tick) => {
                 history.logs.iter_mut().for_each(|log| Arc::make_mut(log).tick(tick, at.time));
-                history.trash.tick(tick);
+                history.ledger.iter_mut().for_each(|ledger| Arc::make_mut(ledger).tick(at, tick));
+                history.former_trash.tick(tick);
             }
-            HistoryCommand::SwitchTrash { is_on } => history.trash.switch(is_on),
-            HistoryCommand::LimitTrash { bytes } => history.trash.limit(bytes),
+            HistoryCommand::SwitchTrash { is_on } => match &mut history.ledger {
+                Some(ledger) => Arc::make_mut(ledger).switch(at, is_on),
+                None => history.former_trash.switch(is_on),
+            },
+            HistoryCommand::LimitTrash { bytes } if history.ledger.is_none() => history.former_trash.limit(bytes),
+            HistoryCommand::LimitTrash { .. } => {}
+            HistoryCommand::StartLedger => history.start_ledger(at, changes),
             HistoryCommand::Restore { target, preview_index, sources } => {
-                let plan = self.restore_keys(at, &target, sources, preview_index, changes)?;
+                let (steps, plan) = self.prepare(&target, sources, preview_index)?;
+                self.restore_keys(at, &target.keys, steps, changes);
+                return Ok(Outcome::KeysRestored(Box::new(plan)));
+            }
+            HistoryCommand::Undelete(undelete) => {
+                let keys = undelete.keys.clone();
+                let (steps, plan) = self.prepare_undelete(undelete)?;
+                self.restore_keys(at, &keys, steps, changes);
                 return Ok(Outcome::KeysRestored(Box::new(plan)));
             }
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use shared_api::changes::Action as ChangeAction;
-use shared_api::kv_history::{Action, Operation, PlannedChange, RestorePlan};
+use shared_api::kv_history::{Action, Operation, RestorePlan};
 use shared_time::WallTime;
 
 use super::undo_log::{Replaced, UndoLog, version_bytes};
@@ -14,10 +14,6 @@ use crate::log_position::LogPosition;
 use crate::record::KvEntry;
 use crate::{Changes, Store, Topic};
 
-/// The size limit of the list of changes in a restore's plan, because the plan must fit into one message.
-const LISTED_BYTES_MAX: usize = 8 << 20;
-/// The bytes that each listed change counts toward `LISTED_BYTES_MAX`, in addition to its key.
-const ROW_BYTES: usize = 32;
 /// A restore of more keys than this is reported as one change of their prefix.
 const KEY_CHANGES_MAX: usize = 2_048;
 
@@ -36,7 +32,7 @@ pub enum Point {
 }
 
 impl Point {
-    pub(super) fn includes(self, write: LogPosition) -> bool {
+    pub fn includes(self, write: LogPosition) -> bool {
         match self {
             Self::Index(index) => write.index <= index,
             Self::Time(time) => write.time <= time.micros(),
@@ -52,17 +48,10 @@ impl Store {
         Ok(self.prepare(target, sources, None)?.1)
     }
 
-    pub(super) fn restore_keys(
-        &mut self,
-        at: LogPosition,
-        target: &RestoreTarget,
-        sources: Sources,
-        preview_index: Option<u64>,
-        changes: &mut Changes,
-    ) -> Result<RestorePlan, HistoryError> {
-        let (steps, plan) = self.prepare(target, sources, preview_index)?;
+    /// Takes the steps of a restore of these keys.
+    pub(super) fn restore_keys(&mut self, at: LogPosition, keys: &Selection, steps: Vec<Step>, changes: &mut Changes) {
         if steps.len() > KEY_CHANGES_MAX {
-            changes.record_tree(at, target.keys.name(), ChangeAction::Written);
+            changes.record_tree(at, keys.name(), ChangeAction::Written);
             changes.is_within_tree = true;
         }
         for (action, entry) in steps {
@@ -75,24 +64,22 @@ impl Store {
         }
         changes.is_within_tree = false;
         self.kv.drop_tombstones(at.time);
-        Ok(plan)
     }
 
-    /// Plans a restore from an undo log or, if none knows the point, from the trash.
-    fn prepare(
+    /// Plans a restore from an undo log or, if none knows the point, from the trash of format 8.
+    pub(super) fn prepare(
         &self,
         RestoreTarget { keys, point }: &RestoreTarget,
         sources: Sources,
         preview_index: Option<u64>,
     ) -> Result<(Vec<Step>, RestorePlan), HistoryError> {
-        use HistoryError::{InGap, NotEnabled, NotInTrash, OutOfReach};
-        let steps = point.ok_or_else(|| NotInTrash(keys.name().to_owned())).and_then(|point| self.steps(keys, point));
-        let is_unknown = matches!(steps, Err(InGap { .. } | NotEnabled(_) | NotInTrash(_) | OutOfReach { .. }));
-        if is_unknown && sources.has_trash() {
-            let deletions = self.kv.history.trash.deletions_after(keys, *point);
-            if !deletions.is_empty() {
-                return self.prepare_undelete(keys, &deletions, preview_index);
-            }
+        let no_point = || HistoryError::NotInTrash(keys.name().to_owned());
+        let steps = point.ok_or_else(no_point).and_then(|point| self.steps(keys, point));
+        if sources.has_trash()
+            && steps.as_ref().is_err_and(HistoryError::leaves_it_to_trash)
+            && let Some(prepared) = self.undelete_from_former_trash(keys, *point, preview_index)
+        {
+            return prepared;
         }
         let steps = steps?;
         if let Some(index) = preview_index {
@@ -118,7 +105,8 @@ impl Store {
         }
     }
 
-    pub(super) fn last_key_change(&self) -> u64 {
+    /// The index of the last change of a key, a history or the trash.
+    pub fn last_key_change(&self) -> u64 {
         self.kv_index().max(self.kv.history.index)
     }
 
@@ -179,20 +167,8 @@ impl Store {
     }
 
     pub(super) fn plan(&self, steps: &[Step]) -> RestorePlan {
-        let mut plan = RestorePlan { preview_index: self.index_of(&Topic::KvHistory), ..RestorePlan::default() };
-        let mut bytes = 0;
-        for (action, entry) in steps {
-            match action {
-                Action::Create => plan.created += 1,
-                Action::Update => plan.updated += 1,
-                Action::Delete => plan.deleted += 1,
-            }
-            bytes += ROW_BYTES + entry.key.len();
-            if bytes <= LISTED_BYTES_MAX {
-                plan.changes.push(PlannedChange { key: entry.key.clone(), action: *action });
-            }
-        }
-        plan
+        let changes = steps.iter().map(|(action, entry)| (*action, entry.key.as_str()));
+        RestorePlan::new(self.index_of(&Topic::KvHistory), changes)
     }
 }
 

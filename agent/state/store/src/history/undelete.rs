@@ -1,46 +1,62 @@
-//! Plans a restore from the trash.
+//! Restores keys from the trash.
 //!
 //! The trash knows no other writes, so such a restore only creates keys. It thus needs no room to be undone.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
 use shared_api::kv_history::{Action, RestorePlan};
+use uuid::Uuid;
 
 use super::restore::Step;
-use super::trash::Deletion;
-use super::{HistoryError, Selection};
+use super::{DeletedKey, HistoryError, Selection};
 use crate::Store;
+use crate::record::KvEntry;
+
+/// Creates the keys that an agent has read from the trash, as far as they are selected and do not exist.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Undelete {
+    pub keys: Selection,
+    /// The ID of the staged state with the keys that one command has no room for.
+    pub staged: Option<Uuid>,
+    /// The remaining keys. A later one replaces an earlier or staged one with its name.
+    pub rest: Vec<DeletedKey>,
+    pub preview_index: Option<u64>,
+}
 
 impl Store {
-    /// Plans to create each selected key of `deletions` that does not exist, as the oldest of them has it.
-    pub(super) fn prepare_undelete(
+    pub(super) fn prepare_undelete(&mut self, undelete: Undelete) -> Result<(Vec<Step>, RestorePlan), HistoryError> {
+        let mut source = match undelete.staged {
+            Some(id) => self.staged.take_if(|staged| staged.progress.id == id).ok_or(HistoryError::Displaced)?.store,
+            None => Self::default(),
+        };
+        undelete.rest.into_iter().for_each(|key| source.kv.insert(key.into()));
+        let selected = source.kv.with_prefix(undelete.keys.name()).filter(|entry| undelete.keys.contains(&entry.key));
+        self.plan_undelete(&undelete.keys, selected, undelete.preview_index)
+    }
+
+    /// Plans to create each of `entries` that does not exist.
+    pub(super) fn plan_undelete<'a>(
         &self,
         keys: &Selection,
-        deletions: &[&Deletion],
+        entries: impl Iterator<Item = &'a Arc<KvEntry>>,
         preview_index: Option<u64>,
     ) -> Result<(Vec<Step>, RestorePlan), HistoryError> {
-        // A deletion of all selected keys leaves none of that moment to the later ones.
-        let decisive = deletions.iter().find(|deletion| deletion.cause.is_too_large || deletion.covers(keys));
-        if let Some(lost) = decisive.filter(|deletion| deletion.cause.is_too_large) {
-            return Err(HistoryError::TooLargeForTrash(lost.cause.at.index));
+        if preview_index.is_some_and(|index| index > self.last_key_change()) {
+            return Err(HistoryError::Changed(keys.name().to_owned()));
         }
-        let newest_first = deletions.iter().rev().flat_map(|deletion| deletion.entries(keys));
-        let mut entries = BTreeMap::new();
-        entries.extend(newest_first.map(|entry| (entry.key.as_str(), entry)));
-        // Other writes do not change the plan. They must not refuse it, since a large tree always has some.
-        if let Some(index) = preview_index {
-            let is_deleted_since = deletions.last().is_some_and(|newest| newest.cause.at.index > index);
-            if is_deleted_since || index > self.last_key_change() {
-                return Err(HistoryError::Changed(keys.name().to_owned()));
+        let mut steps: Vec<Step> = Vec::new();
+        let mut existing = 0;
+        for entry in entries {
+            // Other writes do not change the plan. They must not refuse it, since a large tree always has some.
+            if preview_index.is_some_and(|index| self.kv.existence_index(&entry.key) > index) {
+                return Err(HistoryError::Changed(entry.key.clone()));
             }
-            if let Some(key) = entries.keys().find(|key| self.kv.existence_index(key) > index) {
-                return Err(HistoryError::Changed((*key).to_owned()));
+            match self.kv.entry(&entry.key) {
+                Some(_) => existing += 1,
+                None => steps.push((Action::Create, Arc::clone(entry))),
             }
         }
-        let missing = entries.values().filter(|entry| self.kv.entry(&entry.key).is_none());
-        let steps: Vec<Step> = missing.map(|entry| (Action::Create, Arc::clone(entry))).collect();
-        let existing = entries.len() - steps.len();
         let plan =
             RestorePlan { preview_index: self.last_key_change(), from_trash: true, existing, ..self.plan(&steps) };
         Ok((steps, plan))

@@ -299,7 +299,7 @@ fn check_refused(edit: impl FnOnce(&mut Vec<u8>), expected: &str) {
 #[test]
 fn an_invalid_snapshot_is_refused_with_the_reason() {
     check_refused(|b| b[0] = b'x', "the state snapshot is damaged: unknown file header");
-    check_refused(|b| b[8] = 9, "the state snapshot has format 9, which this version does not read");
+    check_refused(|b| b[8] = 99, "the state snapshot has format 99, which this version does not read");
     check_refused(|b| b.truncate(40), "read the state snapshot");
     check_refused(|b| b[13] = 0xff, "the state snapshot is damaged: record 0 has a length of 4278190089 bytes");
 }

@@ -10,6 +10,7 @@ mod digest;
 mod expansion;
 mod filter_fields;
 mod formats;
+mod former_trash;
 mod history;
 mod history_timeline;
 mod invariants;

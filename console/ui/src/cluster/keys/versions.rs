@@ -118,7 +118,9 @@ impl KeyHistory {
             let count = format::count(version.keys as u64);
             notes.push(t!("one write of {count} keys; this is the last of them", count));
         }
-        if version.deleted {
+        if version.dropped {
+            notes.push(t!("dropped from the trash").to_owned());
+        } else if version.deleted {
             notes.push(t!("deleted: U restores the state before this write").to_owned());
         } else if version.purged {
             notes.push(t!("its value was purged").to_owned());

@@ -1,12 +1,11 @@
 //! `/v1/kv-history/…`, `/v1/kv-purge/…` and `/v1/kv-restore/…`. Quorate's own.
 
 use agent_runtime::clock;
-use agent_store::history::{HistoryCommand, HistoryQuery, Point, RestoreTarget, Selection, Sources};
-use axum::http::Method;
+use agent_store::history::{HistoryCommand, HistoryQuery, Point, RestoreTarget, Selection};
+use agent_undo::UndoError;
+use axum::http::{Method, StatusCode};
 use axum::response::Response;
-use futures_util::FutureExt;
-use futures_util::future::BoxFuture;
-use shared_api::kv_history::{Limits, View};
+use shared_api::kv_history::{Limits, RestorePlan, View};
 use shared_time::WallTime;
 
 use crate::handler::error::{Error, ErrorResponse};
@@ -22,11 +21,14 @@ const READ_PARAMS: [&str; 5] = ["consistent", "index", "max_stale", "stale", "wa
 pub(crate) async fn history(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let prefix = request.tail.clone();
     let command = match request.method {
-        Method::GET => return list(&request).await,
+        Method::GET if !request.params.has("trash") => return list(&request).await,
         _ if request.params.has("trash") => {
             admit(&request, &["trash"])?;
             if !prefix.is_empty() || !matches!(request.params.get("trash"), Some("" | "true")) {
                 return Err(invalid("trash", "no value and no prefix, since there is one trash for all keys").into());
+            }
+            if request.method == Method::GET {
+                return response::json(&request, &agent_undo::usage(&request.backend).await.map_err(refused)?);
             }
             HistoryCommand::SwitchTrash { is_on: request.method == Method::PUT }
         }
@@ -39,27 +41,40 @@ pub(crate) async fn history(request: ApiRequest) -> Result<Response, ErrorRespon
             HistoryCommand::Disable { prefix }
         }
     };
-    write(&request, command).await
+    request.backend.apply(command).await.map_err(|error| conflict(error.into()))?;
+    response::json(&request, &true)
 }
 
 pub(crate) async fn purge(request: ApiRequest) -> Result<Response, ErrorResponse> {
     admit(&request, &["recurse"])?;
-    write(&request, HistoryCommand::Purge(selection(&request)?)).await
+    agent_undo::purge(&request.backend, selection(&request)?).await.map_err(refused)?;
+    response::json(&request, &true)
 }
 
-/// Restores keys from their history. GET previews the changes that PUT makes.
+/// Restores keys from their history or the trash. GET previews the changes that PUT makes.
 pub(crate) async fn restore(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let target = RestoreTarget { keys: selection(&request)?, point: point(&request)? };
     if request.method == Method::PUT {
         admit(&request, &["at", "cas", "recurse", "to-index"])?;
         let preview_index = number(&request, "cas", 1, u64::MAX)?;
-        return write(&request, HistoryCommand::Restore { target, preview_index, sources: Sources::default() }).await;
+        let plan = agent_undo::restore(&request.backend, target, preview_index).await.map_err(refused)?;
+        return Ok(with_status_of(&plan, response::json(&request, &plan)?));
     }
     admit(&request, &["at", "recurse", "to-index"])?;
-    let reply = request.read(target, request.read_params()?).await.map_err(conflict)?;
+    let params = request.read_params()?;
+    let reply = request.read(target.clone(), params).await.map_err(conflict)?;
     let meta = QueryMeta::new(&reply);
-    let plan = reply.answer.map_err(|reason| Error::Conflict(reason.to_string()))?;
-    response::json_with_meta(&request, meta, &plan)
+    let previewed = agent_undo::preview(&request.backend, &target, reply.answer, params.to_options().consistency);
+    let plan = previewed.await.map_err(refused)?;
+    Ok(with_status_of(&plan, response::json_with_meta(&request, meta, &plan)?))
+}
+
+/// A restore that lacks keys must not look like a success to a program that reads only the status.
+fn with_status_of(plan: &RestorePlan, mut response: Response) -> Response {
+    if plan.missing().is_some() {
+        *response.status_mut() = StatusCode::PARTIAL_CONTENT;
+    }
+    response
 }
 
 async fn list(request: &ApiRequest) -> Result<Response, ErrorResponse> {
@@ -71,18 +86,18 @@ async fn list(request: &ApiRequest) -> Result<Response, ErrorResponse> {
         offset: number(request, "offset", 0, u32::MAX.into())?.unwrap_or(0) as usize,
         limit: number(request, "limit", 0, PAGE_ROWS_MAX)?.unwrap_or(PAGE_ROWS) as usize,
     };
-    let reply = request.read(query, request.read_params()?).await.map_err(conflict)?;
-    response::json_with_meta(request, QueryMeta::new(&reply), &reply.answer)
+    let params = request.read_params()?;
+    let reply = request.read(query.clone(), params).await.map_err(conflict)?;
+    let meta = QueryMeta::new(&reply);
+    let history = agent_undo::add_trash(&request.backend, &query, reply.answer, params.to_options().consistency);
+    response::json_with_meta(request, meta, &history.await.map_err(refused)?)
 }
 
-fn write(request: &ApiRequest, command: HistoryCommand) -> BoxFuture<'_, Result<Response, ErrorResponse>> {
-    async move {
-        match request.backend.apply(command).await.map_err(|error| conflict(error.into()))? {
-            Some(plan) => response::json(request, &plan),
-            None => response::json(request, &true),
-        }
+fn refused(error: UndoError) -> Error {
+    match error {
+        UndoError::Backend(error) => conflict(error.into()),
+        refusal => Error::Conflict(refusal.to_string()),
     }
-    .boxed()
 }
 
 /// Refuses a request for keys that `block_endpoints` hides below `/v1/kv/`. Also refuses unknown parameters, because a

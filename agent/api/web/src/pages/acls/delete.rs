@@ -20,7 +20,7 @@ pub(super) async fn page(request: PageRequest, kind: Kind, item: Item) -> PageRe
     if form.submitted()?.is_some() {
         send_if_unchanged(&request, "DELETE", kind, &item, String::new()).await?;
         let text = request.say(|| t!("{key} was deleted", key = item.name));
-        return Ok(request.done(&request.links.page(&["acls", kind.path()]), Notice { mark: Mark::Good, text }));
+        return Ok(request.done(&request.links.page(&["acls", kind.path()]), Notice::new(Mark::Good, text)));
     }
     let draw = move |scene: &Scene<'_>| {
         let page = address(scene.links, kind, item.id, "");

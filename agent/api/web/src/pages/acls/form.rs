@@ -147,7 +147,7 @@ pub(super) async fn page(request: PageRequest, kind: Kind, item: Option<Item>) -
     let stored = item.as_ref().map(|item| Draft::stored(kind, item));
     let done = |id| {
         let text = request.say(|| t!("saved").to_owned());
-        Ok(request.done(&address(&request.links, kind, id, ""), Notice { mark: Mark::Good, text }))
+        Ok(request.done(&address(&request.links, kind, id, ""), Notice::new(Mark::Good, text)))
     };
     if let Some((item, stored)) = item.as_ref().zip(stored.as_ref())
         && form.is_overtaken()

@@ -72,7 +72,7 @@ impl AskConsul for RestoreTarget {
 }
 
 /// Removes the authors that the token may not read. Without `acl:read`, a token may read only itself.
-fn hide_authors(history: &mut History, token: &Authorizer) {
+pub(super) fn hide_authors(history: &mut History, token: &Authorizer) {
     if token.allows_scope(Scope::Acl, Access::Read) {
         return;
     }
@@ -90,6 +90,11 @@ pub(crate) fn sources_of(token: &Authorizer) -> Sources {
 pub(crate) fn require_target(token: &Authorizer, target: &RestoreTarget, access: Access) -> Result<(), Denial> {
     require(token, &target.keys, access)?;
     if target.point.is_none() { require_trash(token) } else { Ok(()) }
+}
+
+/// The permission to delete keys must not also be enough to destroy their history.
+pub(crate) fn require_purge(token: &Authorizer, keys: &Selection) -> Result<(), Denial> {
+    token.require_scope(Scope::Operator, Access::Write).and(require(token, keys, Access::Write))
 }
 
 pub(crate) fn require(token: &Authorizer, keys: &Selection, access: Access) -> Result<(), Denial> {

@@ -25,6 +25,7 @@ pub mod replication;
 pub mod session;
 pub(crate) mod token_identity;
 pub(crate) mod translation;
+pub mod trash;
 pub mod txn;
 
 use std::fmt::Debug;

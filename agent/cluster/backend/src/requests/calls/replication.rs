@@ -133,3 +133,39 @@ impl AskConsul for MeshRecords {
         Err(AttemptError::Permanent(unsupported("the list of unused records")))
     }
 }
+
+/// The index of the last restore of a snapshot, by which a secondary datacenter notices that its primary has gone back
+/// in time. It is 0 without one. Consul refuses the call; its indexes go back instead.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct LastRestore;
+
+impl Read for LastRestore {
+    type Reply = u64;
+    const METHOD: &'static str = "Quorate.LastRestore";
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::Public
+    }
+
+    fn topic(&self) -> Topic {
+        Topic::Acl
+    }
+
+    fn run(&self, store: &Store) -> u64 {
+        store.restore_index()
+    }
+
+    fn filter(&self, store: &Store, _: &ReadFilter<'_>) -> Result<u64, Error> {
+        Ok(self.run(store))
+    }
+}
+
+impl ConsulMethod for LastRestore {
+    fn arguments(&self, out: StructWriter) -> StructWriter {
+        out
+    }
+
+    fn decode(&self, body: &[u8], _: &str) -> Result<Reply<u64>, ReplyError> {
+        reply::field(body, "RestoreIndex")
+    }
+}

@@ -121,12 +121,13 @@ pub(crate) fn reads(reads: &[TxnRead]) -> Vec<Operation> {
 }
 
 pub(crate) fn operations(operations: &[TxnOp]) -> Vec<Operation> {
-    operations.iter().map(operation).collect()
+    operations.iter().filter_map(operation).collect()
 }
 
-fn operation(operation: &TxnOp) -> Operation {
+fn operation(operation: &TxnOp) -> Option<Operation> {
     let set = |index: &Option<u64>| if index.is_some() { "cas" } else { "set" };
-    match operation {
+    Some(match operation {
+        TxnOp::Plan(_) => return None,
         TxnOp::Read(operation) => read(operation),
         TxnOp::Kv(command) => {
             let (verb, entry) = key_operation(command);
@@ -145,7 +146,7 @@ fn operation(operation: &TxnOp) -> Operation {
                 Deregistration::Check { node, check_id } => Operation::check(verb, node, &check_with(check_id), *index),
             }
         }
-    }
+    })
 }
 
 /// The failures of operations that are invalid by themselves. None if there are none.

@@ -25,6 +25,7 @@ pub(crate) mod raft;
 pub(crate) mod read_index;
 pub mod session;
 pub mod snapshot;
+pub mod trash;
 
 /// The result of one attempt.
 pub type Attempted<O> = Result<<O as Operation>::Reply, AttemptError>;

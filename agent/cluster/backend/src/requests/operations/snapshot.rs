@@ -122,8 +122,10 @@ impl Operation for UploadSnapshot {
     }
 }
 
-/// Asks the leader where it keeps the state that the restore with this ID has replaced.
+/// Asks a server where it keeps the state that the restore with this ID has replaced.
 pub struct FindKeptState {
+    /// `None` once the request has arrived at that server.
+    pub server: Option<Uuid>,
     pub restore: Uuid,
 }
 
@@ -132,7 +134,7 @@ pub enum Keeping {
     /// The file is not complete yet: ask again.
     Writing,
     Kept(KeptState),
-    /// The leader has no such file, for this reason.
+    /// The server has no such file, for this reason.
     Failed(String),
 }
 
@@ -142,7 +144,7 @@ impl FindKeptState {
     pub(crate) const METHOD: &str = "Quorate.KeptState";
 
     pub(crate) fn from_arguments(arguments: &[u8]) -> Option<Self> {
-        Some(Self { restore: payload::decode(arguments).ok()? })
+        Some(Self { server: None, restore: payload::decode(arguments).ok()? })
     }
 
     pub(crate) fn response(keeping: Keeping) -> Response {
@@ -150,8 +152,7 @@ impl FindKeptState {
     }
 
     fn request(&self) -> Request {
-        let options = ReadOptions { consistency: Consistency::Default, ..ReadOptions::STALE };
-        Request::call(Self::METHOD, payload::encode(&self.restore), options)
+        Request::call(Self::METHOD, payload::encode(&self.restore), ReadOptions::STALE)
     }
 
     fn reply(response: Response) -> Result<Keeping, Error> {
@@ -168,7 +169,11 @@ impl Operation for FindKeptState {
     const IS_SLOW: bool = true;
 
     fn kind(&self) -> RequestKind {
-        RequestKind::Read(Consistency::Default)
+        RequestKind::Read(Consistency::Stale)
+    }
+
+    fn server(&self) -> Option<Uuid> {
+        self.server
     }
 
     async fn ask_consul(&self, _: &Server<'_>) -> Attempted<Self> {

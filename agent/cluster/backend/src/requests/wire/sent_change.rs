@@ -59,6 +59,7 @@ pub(crate) fn of_command(command: &Command) -> Option<MethodCall> {
         // A coordinate is a measurement, and no change that anybody decided.
         Command::Coordinate(_) => return None,
         Command::Restore(RestoreCommand::Piece { .. } | RestoreCommand::Abort { .. }) => return None,
+        Command::Restore(RestoreCommand::BeginKeys { .. } | RestoreCommand::Keep) => return None,
         Command::Restore(RestoreCommand::Begin { .. } | RestoreCommand::BeginFormat { .. }) => bare("Snapshot.Begin"),
         Command::Restore(_) => bare("Snapshot.Restore"),
         Command::History(command) => match &**command {
@@ -66,11 +67,13 @@ pub(crate) fn of_command(command: &Command) -> Option<MethodCall> {
             HistoryCommand::Disable { prefix } => with("KeyHistory.Disable", "Key", prefix),
             HistoryCommand::Purge(keys) => with("KeyHistory.Purge", "Key", keys.name()),
             HistoryCommand::Restore { target, .. } => with("KeyHistory.Restore", "Key", target.keys.name()),
+            HistoryCommand::Undelete(undelete) => with("KeyHistory.Restore", "Key", undelete.keys.name()),
             HistoryCommand::SwitchTrash { is_on: true } => bare("KeyHistory.EnableTrash"),
             HistoryCommand::SwitchTrash { is_on: false } => bare("KeyHistory.DisableTrash"),
-            HistoryCommand::Expire | HistoryCommand::Tick(_) | HistoryCommand::LimitTrash { .. } => {
-                bare("KeyHistory.Expire")
-            }
+            HistoryCommand::Expire
+            | HistoryCommand::Tick(_)
+            | HistoryCommand::LimitTrash { .. }
+            | HistoryCommand::StartLedger => bare("KeyHistory.Expire"),
         },
         _ => {
             change(command).consul_call(Caller { datacenter: "", token: "" }).unwrap_or_else(|_| bare("Internal.Write"))

@@ -8,8 +8,9 @@ use shared_api::kv_history::RestorePlan;
 
 use super::{Change, Decision, Write};
 use crate::requests::Error;
-use crate::requests::calls::kv_history::{needs_our_servers, require, require_target};
+use crate::requests::calls::kv_history::{needs_our_servers, require, require_purge, require_target};
 use crate::requests::consul::{Caller, MethodCall, ReplyError};
+use crate::requests::permission::require_trash;
 
 impl Write for HistoryCommand {
     /// The changes of a restore. None for the other commands of the history.
@@ -29,9 +30,10 @@ impl Change for HistoryCommand {
                 operates.and(token.require_all_below(Resource::Key, prefix, Access::Write)).into()
             }
             Self::SwitchTrash { .. } => operates.and(token.require_all_below(Resource::Key, "", Access::Write)).into(),
-            Self::Purge(keys) => operates.and(require(token, keys, Access::Write)).into(),
+            Self::Purge(keys) => require_purge(token, keys).into(),
             Self::Restore { target, .. } => require_target(token, target, Access::Write).into(),
-            Self::Expire | Self::Tick(_) | Self::LimitTrash { .. } => Decision::internal(),
+            Self::Undelete(undelete) => require(token, &undelete.keys, Access::Write).and(require_trash(token)).into(),
+            Self::Expire | Self::Tick(_) | Self::LimitTrash { .. } | Self::StartLedger => Decision::internal(),
         }
     }
 

@@ -49,6 +49,9 @@ impl Change for AutopilotCommand {
 impl Change for RestoreCommand {
     /// A restore needs `acl:write`, because an archive replaces all tokens.
     fn authorize(&self, _: &Store, token: &Authorizer) -> Decision {
+        if *self == Self::Keep {
+            return Decision::internal();
+        }
         token.require_scope(Scope::Acl, Access::Write).into()
     }
 

@@ -38,7 +38,11 @@ impl Change for Vec<TxnOp> {
     }
 
     fn consul_call(&self, caller: Caller<'_>) -> Result<MethodCall, Error> {
-        Ok(MethodCall::new(APPLY, caller.arguments().field("Ops", &transaction::operations(self))))
+        let mut arguments = caller.arguments().field("Ops", &transaction::operations(self));
+        if let Some(TxnOp::Plan(id)) = self.last() {
+            arguments = arguments.field("QuoratePlan", id);
+        }
+        Ok(MethodCall::new(APPLY, arguments))
     }
 
     fn decode(&self, body: &[u8]) -> Result<Outcome, ReplyError> {
@@ -83,5 +87,6 @@ fn may_operate(operation: &TxnOp, all: &[TxnOp], view: &Store, token: &Authorize
             }
         }
         TxnOp::Deregister { what, .. } => allowed(what.authorize(view, token)),
+        TxnOp::Plan(_) => Ok(()),
     }
 }

@@ -1,28 +1,21 @@
-//! The trash: the keys that recursive deletes have removed, the oldest deletion first, within its limits.
-//!
-//! A deletion keeps its part of the key tree as it is, so it takes logarithmic time. The trash belongs to the servers:
-//! their snapshots have it, no archive does, and the restore of an archive leaves it alone.
+//! The trash of format 8, which was part of the state. Its rules are frozen: a stored log is replayed by them, and they
+//! hold in a cluster that still has a server of that format. [`super::HistoryCommand::StartLedger`] ends it.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use imbl::Vector;
 use serde::{Deserialize, Serialize};
-use shared_api::kv_history::{Author, TrashContents, TrashStatus};
+use shared_api::kv_history::{Author, RestorePlan, TrashContents, TrashStatus};
 
+use super::ledger::{self, AGE_MAX, Ledger};
+use super::restore::Step;
 use super::timeline::{Tick, Timeline};
-use super::{Point, Selection};
-use crate::Damage;
+use super::{HistoryError, Point, Selection, deletion};
 use crate::key_tree::KeyTree;
 use crate::log_position::LogPosition;
 use crate::record::KvEntry;
-
-// These three decide what a server keeps, so they are part of the format.
-/// A day, in microseconds.
-const AGE_MAX: i64 = 24 * 3_600 * 1_000_000;
-/// The memory of a key beside its name and value.
-const KEY_BYTES: usize = 200;
-/// The memory of a deletion beside its keys and its prefix: its author, and the nodes at the edges of its tree.
-const DELETION_BYTES: usize = 1_024;
+use crate::{Damage, Store};
 
 /// A part of the trash in a snapshot. The keys of a deletion follow it.
 #[derive(Debug, Serialize, Deserialize)]
@@ -32,8 +25,15 @@ pub(crate) enum TrashRecord {
     Key(Arc<KvEntry>),
 }
 
+impl TrashRecord {
+    /// Says that the trash is off, in a form that servers of format 8 read too.
+    pub(crate) fn off() -> Self {
+        Self::Head(Head { is_off: true, ..Head::default() })
+    }
+}
+
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Trash {
+pub(crate) struct FormerTrash {
     head: Head,
     deletions: Vector<Deletion>,
     bytes: u64,
@@ -48,28 +48,28 @@ pub(crate) struct Head {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Deletion {
-    pub(super) cause: Arc<Cause>,
+struct Deletion {
+    cause: Arc<Cause>,
     keys: KeyTree,
 }
 
 /// The recursive delete that has removed some keys.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Cause {
-    pub(super) at: LogPosition,
-    pub(super) author: Option<Arc<Author>>,
+    at: LogPosition,
+    author: Option<Arc<Author>>,
     prefix: String,
     /// The keys exceeded the limit by themselves, so none is kept.
-    pub(super) is_too_large: bool,
+    is_too_large: bool,
 }
 
 impl Deletion {
     /// The kept entries of the selected keys, in order.
-    pub(super) fn entries(&self, keys: &Selection) -> impl Iterator<Item = &Arc<KvEntry>> + use<'_> {
+    fn entries(&self, keys: &Selection) -> impl Iterator<Item = &Arc<KvEntry>> + use<'_> {
         self.keys.entries(keys.positions(&self.keys))
     }
 
-    pub(super) fn covers(&self, keys: &Selection) -> bool {
+    fn covers(&self, keys: &Selection) -> bool {
         keys.name().starts_with(&self.cause.prefix)
     }
 
@@ -79,18 +79,40 @@ impl Deletion {
     }
 
     fn bytes(&self) -> u64 {
-        let keys = self.keys.total();
-        (DELETION_BYTES + self.cause.prefix.len() + keys.count * KEY_BYTES + keys.bytes) as u64
+        deletion::weight(&self.cause.prefix, &self.keys) as u64
     }
 }
 
-impl Trash {
+impl FormerTrash {
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    pub(super) fn bytes_max(&self) -> Option<u64> {
-        self.head.bytes_max
+    pub(super) fn is_started(&self) -> bool {
+        self.head.bytes_max.is_some()
+    }
+
+    pub(crate) fn is_off(&self) -> bool {
+        self.head.is_off
+    }
+
+    /// A ledger with these deletions, and the deletions with their numbers.
+    pub(super) fn to_ledger(&self) -> (Ledger, Vec<deletion::Deletion>) {
+        let mut ledger = Ledger::default();
+        ledger.extent.is_off = self.head.is_off;
+        let record = |Deletion { cause, keys }: &Deletion| {
+            let Cause { at, author, prefix, is_too_large } = &**cause;
+            let cause = ledger::Cause {
+                at: *at,
+                author: author.clone(),
+                prefix: prefix.clone(),
+                is_partial: false,
+                plan: None,
+            };
+            ledger.record(cause, (!is_too_large).then(|| keys.clone()))
+        };
+        let deletions = self.deletions.iter().map(record).collect();
+        (ledger, deletions)
     }
 
     /// The limit, if deletions are kept.
@@ -114,20 +136,16 @@ impl Trash {
     }
 
     /// The deletions of selected keys, the oldest first.
-    pub(super) fn deletions<'a>(&'a self, keys: &Selection) -> impl DoubleEndedIterator<Item = &'a Deletion> {
+    fn deletions<'a>(&'a self, keys: &Selection) -> impl DoubleEndedIterator<Item = &'a Deletion> {
         self.deletions.iter().filter(move |deletion| deletion.concerns(keys))
     }
 
     /// The deletions of selected keys after `point`, the oldest first. Without a point, those of the last write that
     /// has any.
-    pub(super) fn deletions_after(&self, keys: &Selection, point: Option<Point>) -> Vec<&Deletion> {
+    fn deletions_after(&self, keys: &Selection, point: Option<Point>) -> Vec<&Deletion> {
         let before_last = || Some(Point::Index(self.deletions(keys).next_back()?.cause.at.index - 1));
         let Some(point) = point.or_else(before_last) else { return Vec::new() };
         self.deletions(keys).filter(|deletion| !point.includes(deletion.cause.at)).collect()
-    }
-
-    pub(super) fn has_deletion_at(&self, index: u64) -> bool {
-        self.deletions.binary_search_by(|deletion| deletion.cause.at.index.cmp(&index)).is_ok()
     }
 
     pub(super) fn switch(&mut self, is_on: bool) {
@@ -194,7 +212,7 @@ impl Trash {
     /// `None` if deletions are not kept.
     pub(super) fn status(&self, is_readable: bool) -> Option<TrashStatus> {
         let contents = is_readable.then(|| TrashContents { deletions: self.deletions.len() as u64, bytes: self.bytes });
-        Some(TrashStatus { max_bytes: self.room()?, contents })
+        Some(TrashStatus { max_bytes: self.room()?, contents, keeps_plans: false })
     }
 
     pub(crate) fn records(&self) -> impl Iterator<Item = TrashRecord> {
@@ -217,5 +235,30 @@ impl Trash {
             }
         }
         Ok(())
+    }
+}
+
+impl Store {
+    /// Plans to undo the deletions after `point`. `None` if there are none.
+    pub(super) fn undelete_from_former_trash(
+        &self,
+        keys: &Selection,
+        point: Option<Point>,
+        preview_index: Option<u64>,
+    ) -> Option<Result<(Vec<Step>, RestorePlan), HistoryError>> {
+        let deletions = self.kv.history.former_trash.deletions_after(keys, point);
+        let newest = deletions.last()?;
+        // A deletion of all selected keys leaves none of that moment to the later ones.
+        let decisive = deletions.iter().find(|deletion| deletion.cause.is_too_large || deletion.covers(keys));
+        if let Some(lost) = decisive.filter(|deletion| deletion.cause.is_too_large) {
+            return Some(Err(HistoryError::TooLargeForTrash(lost.cause.at.index)));
+        }
+        if preview_index.is_some_and(|index| newest.cause.at.index > index) {
+            return Some(Err(HistoryError::Changed(keys.name().to_owned())));
+        }
+        let newest_first = deletions.iter().rev().flat_map(|deletion| deletion.entries(keys));
+        let mut entries = BTreeMap::new();
+        entries.extend(newest_first.map(|entry| (entry.key.as_str(), entry)));
+        Some(self.plan_undelete(keys, entries.into_values(), preview_index))
     }
 }
