@@ -57,6 +57,11 @@ pub(crate) const CASES: &[(&str, &str)] = &[
         "passed after advice: set aside, stop the old cluster",
         "form s1 s2 s3 c1; silence s1; stop s1; peers s1; start s1; stop s2; wait 12; start s2; wait 70",
     ),
+    // Likewise, and s3 meets it during an outage of its own cluster.
+    (
+        "passed after advice: set aside, stop the old cluster",
+        "form s1 s2 s3 c1; kill s1; wait 10; stop s2; wait 15; peers s1; start s1; wait 10; start s2",
+    ),
     // s1 has moved, and has never heard of s4.
     (
         "passed",
