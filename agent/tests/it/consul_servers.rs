@@ -91,6 +91,23 @@ fn a_server_with_a_ca_and_no_certificate_is_used_only_without_verify_outgoing() 
 
 #[test]
 #[ignore = "needs a real Consul"]
+fn our_client_holds_no_write_for_genuine_servers_that_do_not_answer() {
+    let mut server = RealConsul::start(&program());
+    let dir = scratch();
+    let data = format!("-data-dir={}", dir.path().join("data").display());
+    let join = format!("-retry-join={}", server.ip);
+    let client = Agent::start(dir.path(), &[&data, &join, r#"-hcl=performance { rpc_hold_timeout = "10m" }"#]);
+    eventually("a write", || client.put("/v1/kv/k", "v").status, |status| *status == 200);
+    server.kill();
+    // The first write may meet the old connection. A held one would end only when gossip has removed the server.
+    for _ in 0..2 {
+        assert_eq!(client.put("/v1/kv/k", "old").status, 500);
+    }
+    assert!(client.get("/v1/agent/members").json().as_array().unwrap().iter().all(|member| member["Status"] == 1));
+}
+
+#[test]
+#[ignore = "needs a real Consul"]
 fn our_client_stays_when_ours_replace_genuine_servers() {
     let consul = program();
     let theirs = RealConsul::start(&consul);

@@ -3,7 +3,6 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on says where and ends")]
 
-mod abandoned_writes;
 mod access_limits;
 mod agent_cache;
 mod agent_tokens;
@@ -48,6 +47,7 @@ mod kill;
 mod kv_history;
 mod kv_trash;
 mod lab;
+mod late_writes;
 mod later_commands;
 mod listeners;
 mod log_files;

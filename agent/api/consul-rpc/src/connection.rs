@@ -9,11 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_rpc::msgpack::{EMPTY, Malformed, Scan, StructWriter, decode};
-use agent_rpc::{AUTO_ENCRYPT_SIGN, ConsulConnection, FRAME_BYTES_MAX, YamuxLink};
+use agent_rpc::{AUTO_ENCRYPT_SIGN, ConsulConnection, FRAME_BYTES_MAX, Stamp, YamuxLink};
+use agent_runtime::arrival::{self, Arrival};
+use agent_runtime::bulk;
 use agent_runtime::connection_limit::ConnectionLimit;
 use agent_runtime::limits::RPC_STREAMS;
 use agent_runtime::tasks::Tasks;
-use agent_runtime::{bulk, presence};
 use bytes::{Bytes, BytesMut};
 use futures_util::{FutureExt, StreamExt};
 use serde::Deserialize;
@@ -102,11 +103,13 @@ impl Drop for Decrement {
 struct Header {
     service_method: String,
     seq: u64,
+    /// Only in the writes of Quorate's agents.
+    stamp: Option<Stamp>,
 }
 
 /// Answers one call after the other, until the client ends the stream.
 pub(super) async fn serve_stream(
-    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    mut stream: impl AsyncRead + AsyncWrite + Send + Unpin,
     link: &YamuxLink,
     peer: SocketAddr,
     context: &Context,
@@ -119,9 +122,14 @@ pub(super) async fn serve_stream(
             Ok(None) => break,
             Err(error) => return error.count(),
         };
-        let reply =
-            presence::serve(answer(peer, context, call, None).boxed(), until_closed(&mut stream, &mut received));
-        let Some(reply) = reply.await else { return };
+        let arrival = match call.0.stamp {
+            Some(stamp) => link.peer_clock.arrival(stamp, ask_clock(&mut stream, &mut received).boxed()).await,
+            None => Some(Arrival::now()),
+        };
+        if arrival.is_none() {
+            return;
+        }
+        let reply = arrival::scope(arrival, answer(peer, context, call, None).boxed()).await;
         if !link.send(&mut stream, reply).await {
             return;
         }
@@ -129,13 +137,16 @@ pub(super) async fn serve_stream(
     let _ = stream.shutdown().await;
 }
 
-/// Returns when the client ends the stream, as Consul does with a call that has timed out. Never returns if the next
-/// call begins instead.
-async fn until_closed(stream: &mut (impl AsyncRead + Unpin), received: &mut BytesMut) {
-    if let Ok(byte) = stream.read_u8().await {
-        received.extend_from_slice(&[byte]);
-        std::future::pending().await
+/// Asks the sender of a stamped call for its clock. None if the stream ends instead.
+async fn ask_clock(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), received: &mut BytesMut) -> Option<i64> {
+    let header = StructWriter::default().field("AsksClock", &true).finish();
+    let mut question = BytesMut::from(&*[&header[..], &EMPTY].concat());
+    if !agent_rpc::flush(stream, &mut question).await {
+        return None;
     }
+    let no_memory = Arc::new(Semaphore::new(0));
+    let answer = read_message(stream, received, &no_memory, &mut Vec::new(), true).await;
+    decode(&answer.map_err(ReadError::count).ok()??).ok()
 }
 
 /// Serves a client that has shown no certificate. It may make one small call, within a short time, and only to request
@@ -150,9 +161,8 @@ pub(super) async fn serve_stranger(
     let call = timeout(IDLE_MAX, read_call(&mut stream, &mut received, &no_memory)).await;
     match call.unwrap_or(Err(ReadError::Stalled)) {
         Ok(Some(call)) => {
-            if let Some(mut reply) = answer(peer, context, call, Some(AUTO_ENCRYPT_SIGN)).await {
-                agent_rpc::flush(&mut stream, &mut reply).await;
-            }
+            let mut reply = answer(peer, context, call, Some(AUTO_ENCRYPT_SIGN)).await;
+            agent_rpc::flush(&mut stream, &mut reply).await;
         }
         Ok(None) => {}
         Err(error) => error.count(),
@@ -160,19 +170,14 @@ pub(super) async fn serve_stranger(
     let _ = timeout(IDLE_MAX, stream.shutdown()).await;
 }
 
-/// Returns the reply to one call, or None if its header is invalid. If `only` is set, every other method is reported as
-/// unknown.
+/// Returns the reply to one call. If `only` is set, every other method is reported as unknown.
 async fn answer(
     peer: SocketAddr,
     context: &Context,
     (header, arguments, permits): Call,
     only: Option<&str>,
-) -> Option<BytesMut> {
-    let Ok(Header { service_method: method, seq }) = decode(&header) else {
-        ReadError::Garbage.count();
-        return None;
-    };
-    drop(header);
+) -> BytesMut {
+    let Header { service_method: method, seq, .. } = header;
     metrics::counter!("consul.rpc.request").increment(1);
     let answer = match (only, &context.audit) {
         (Some(only), _) if only != method => Err(MethodError::UnknownMethod(method.clone())),
@@ -203,10 +208,10 @@ async fn answer(
     let header = StructWriter::default().field("Error", &error).field("Seq", &seq).field("ServiceMethod", &method);
     let mut bytes = BytesMut::from(&*header.finish());
     bulk::run_now(body.len(), || bytes.extend_from_slice(&body));
-    Some(bytes)
+    bytes
 }
 
-type Call = (Bytes, Bytes, Vec<OwnedSemaphorePermit>);
+type Call = (Header, Bytes, Vec<OwnedSemaphorePermit>);
 
 /// Reads the header and the arguments of a call. Returns `None` if the client closed the stream before the call began.
 async fn read_call(
@@ -217,7 +222,8 @@ async fn read_call(
     let mut permits = Vec::new();
     let Some(header) = read_message(stream, received, memory, &mut permits, true).await? else { return Ok(None) };
     let arguments = read_message(stream, received, memory, &mut permits, false).await?;
-    Ok(Some((header, arguments.ok_or(ReadError::Cut)?, permits)))
+    let arguments = arguments.ok_or(ReadError::Cut)?;
+    Ok(Some((decode(&header).map_err(|_| ReadError::Garbage)?, arguments, permits)))
 }
 
 /// Why a call did not arrive as a whole.

@@ -9,6 +9,7 @@ mod disk_faults;
 mod election;
 mod follower_progress;
 mod lag;
+mod late_writes;
 mod latency;
 mod membership;
 mod node;
@@ -123,9 +124,9 @@ pub enum WriteError {
     /// The disk of the leader is full, or those of too many followers are. The command was never appended.
     #[error("{0}")]
     NoSpace(String),
-    /// The caller has given up while the command waited. It was never appended.
-    #[error(transparent)]
-    Abandoned(#[from] agent_runtime::presence::CallerGone),
+    /// The command has waited, and could replace a write that arrived after it. It was never appended.
+    #[error("the write was delayed, and could replace a later one; nothing was written")]
+    Overtaken,
     /// The command may or may not take effect, so only one with an ID may be repeated.
     #[error("the outcome of the write is unknown: {0}")]
     Unknown(String),

@@ -7,15 +7,15 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use agent_rpc::{Handler, Pool};
-use agent_runtime::clock;
 use agent_runtime::tasks::Tasks;
+use agent_runtime::{arrival, clock};
 use agent_store::Store;
 use agent_store::command::{Command, EncodedCommand, Outcome, RestoreCommand};
 use futures_util::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, LinearizableReadError, RaftError};
 use openraft::raft::linearizable_read::LinearizerOption;
-use openraft::{ReadPolicy, SnapshotPolicy};
+use openraft::{ReadPolicy, ServerState, SnapshotPolicy};
 use parking_lot::Mutex;
 use shared_events::{RaftEvent, RaftState, Role, WritePosition};
 use shared_time::{Moment, WallTime, millis};
@@ -31,6 +31,7 @@ use super::election::peer_liveness::PeerMonitor;
 use super::election::timing::{LEASE_CEILING, Timing};
 use super::election::voting::Voter;
 use super::lag::Lag;
+use super::late_writes::{self, InFlight, LateWrites};
 use super::membership::changes::{ChangeError, Reconfiguration};
 use super::membership::data_loss::Admission;
 use super::membership::maintenance::Maintenance;
@@ -49,7 +50,7 @@ use super::transport::copy_probe::CopyProbe;
 use super::transport::forward;
 use super::transport::incoming_snapshot::IncomingSnapshot;
 use super::transport::server::Server;
-use super::types::{LogId, Membership, Peer, Proposal, ServerId, StoredMembership, consul_index};
+use super::types::{LogId, Membership, Peer, ServerId, StoredMembership, consul_index};
 use super::{
     GossipServer, Lineage, Notice, OnApplied, OpenError, Options, Retention, WriteError, command_size, disk_faults,
     recovery, send_notice,
@@ -306,23 +307,33 @@ impl Raft {
             }
             let in_flight = IN_FLIGHT_BYTES_MAX as usize - inner.in_flight.available_permits();
             self.until_space(u64::from(size).max(in_flight as u64)).await?;
-            agent_runtime::presence::check()?;
+            let arrival = arrival::current();
+            let leased_term = || self.leading_term().filter(|_| inner.reconfiguration.has_lease());
+            let (pending, turn) = match LateWrites::admit(&inner.published, &command, arrival, leased_term).await? {
+                late_writes::Admission::Admitted(pending, turn) => (pending, turn),
+                late_writes::Admission::Answered(index, outcome) => return Ok((index, outcome)),
+            };
+            let Some(term) = self.leading_term() else {
+                pending.into_iter().for_each(InFlight::finish);
+                return Err(WriteError::NotLeader);
+            };
             let restored_index = match command.bare() {
                 Command::Restore(
                     RestoreCommand::Commit { last_index, .. } | RestoreCommand::CommitInSecondary { last_index, .. },
                 ) => Some(*last_index),
                 _ => None,
             };
-            let proposal = Proposal { at: self.entry_time(), command };
+            let proposal = inner.published.late_writes.propose(term, self.entry_time(), command, arrival);
             let is_concurrent = in_flight > permit.num_permits();
             let start = clock::now();
             let written = tokio::select! {
                 biased;
-                written = inner.proposals.write(proposal, is_concurrent) => written,
+                written = inner.proposals.write(proposal, is_concurrent, turn) => written,
                 Ok(cause) = stall.wait_for(Option::is_some) => {
                     return Err(WriteError::Unknown(cause.as_deref().unwrap_or_default().to_owned()));
                 }
             };
+            pending.into_iter().for_each(InFlight::finish);
             match written.map_err(|stopped| WriteError::Unknown(stopped.to_string()))? {
                 Ok(written) => {
                     inner.applies.increment(1);
@@ -342,6 +353,12 @@ impl Raft {
                 Err(error) => Err(WriteError::Unknown(error.to_string())),
             }
         })
+    }
+
+    fn leading_term(&self) -> Option<u64> {
+        let metrics = self.inner.core.metrics();
+        let metrics = metrics.borrow_watched();
+        (metrics.state == ServerState::Leader).then_some(metrics.current_term)
     }
 
     async fn until_space(&self, bytes: u64) -> Result<(), WriteError> {

@@ -9,7 +9,7 @@ use openraft::alias::WriteResponderOf;
 use openraft::errors::Fatal;
 use openraft::impls::ProgressResponder;
 use openraft::raft::ClientWriteResult;
-use tokio::sync::mpsc;
+use tokio::sync::{MutexGuard, mpsc};
 
 use crate::storage::OpenRaft;
 use crate::types::{Config, Proposal};
@@ -36,19 +36,21 @@ impl ProposalQueue {
     }
 
     /// Returns once the proposal is applied or refused. It is queued only if `is_concurrent`, which says that other
-    /// writes are in progress.
+    /// writes are in progress, or if it has a `turn`, which ends once it has its place.
     pub(crate) async fn write(
         &self,
         proposal: Proposal,
         is_concurrent: bool,
+        turn: Option<MutexGuard<'_, ()>>,
     ) -> Result<ClientWriteResult<Config>, Fatal<Config>> {
         let (responder, result) = ProgressResponder::complete_only();
-        if is_concurrent {
+        if is_concurrent || turn.is_some() {
             // An error is ignored: a closed queue drops the responder, which the wait for the result notices.
             let _ = self.queue.send((proposal, responder)).await;
         } else {
             self.core.client_write_ff(proposal, Some(responder)).await?;
         }
+        drop(turn);
         match result.await {
             Ok(result) => Ok(result),
             Err(_) => Err(self.cause_of_stop().boxed().await),

@@ -70,6 +70,8 @@ pub(crate) struct Peer {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Proposal {
     pub(crate) at: WallTime,
+    /// The time since a caller's write reached its first agent. Only `late_writes` reads it, so a server may skip it.
+    pub(crate) waited_ms: Option<u32>,
     pub(crate) command: EncodedCommand,
 }
 

@@ -11,7 +11,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use agent_runtime::limits::RPC_CALLS;
-use agent_runtime::presence::{self, Presence};
 use agent_runtime::tasks::Tasks;
 use agent_runtime::{clock, sockets};
 use agent_tls::RpcClient;
@@ -31,9 +30,9 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::liveness::{Liveness, Watched};
 use super::outbox::{Outbox, WRITE_BYTES, write_frames};
-use super::send_buffer::{Retractions, SendBuffer};
+use super::peer_clock::{self, Stamp};
 use super::stream::{Halves, ReadHalf, Stream};
-use super::wire::{Codec, Frame, HELLO_BYTES, TLS_DEMANDED, VERSION_ABANDON, WireError, hello, read_welcome};
+use super::wire::{Codec, Frame, HELLO_BYTES, TLS_DEMANDED, VERSION_STAMPS, WireError, hello, read_welcome};
 use super::{DialError, Error, FRAME_BYTES_MAX, Priority, Refusal, Service, Unsent};
 
 /// A peer that reads nothing for this long is given up, and so is one that sends nothing while a call is overdue.
@@ -82,7 +81,6 @@ struct Shared {
     pending: Mutex<PendingCalls>,
     has_frames: Notify,
     liveness: Arc<Liveness>,
-    retractions: Retractions,
     closed: CancellationToken,
 }
 
@@ -94,15 +92,8 @@ struct PendingCalls {
 
 struct PendingCall {
     outcome: oneshot::Sender<CallOutcome>,
-    is_write: bool,
     /// Set when the request begins to leave.
     sent_at: Option<Instant>,
-}
-
-#[derive(Clone, Copy)]
-struct NewCall {
-    id: u64,
-    is_write: bool,
 }
 
 enum CallOutcome {
@@ -120,7 +111,6 @@ impl Connection {
         (source, tls): (Option<IpAddr>, Option<RpcClient>),
         tasks: &Tasks,
     ) -> Result<Self, DialError> {
-        let start = Instant::now();
         let (socket, within) = connect(address, source, tls.as_ref(), calls).await?;
         let negotiated = timeout(within, negotiate(socket, priority, tls)).await;
         let negotiated = negotiated.map_err(|_| DialError::TimedOut(within))?;
@@ -130,31 +120,17 @@ impl Connection {
             Err(_) => {}
         }
         let (stream, version) = negotiated?;
-        let carries_writes = priority == Priority::Bulk;
-        let buffer =
-            carries_writes.then(|| SendBuffer::of(&stream, start.elapsed())).transpose().map_err(dial_error)?;
-        if let Some(buffer) = &buffer {
-            // The callers of a killed agent go on elsewhere.
-            buffer.discard_at_close().map_err(dial_error)?;
-        }
-        Ok(Self::start(address, (stream.into_split(), buffer), version, priority, tasks))
+        Ok(Self::start(address, stream.into_split(), version, priority, tasks))
     }
 
     /// Starts the task of a connection after its handshakes.
-    pub(super) fn start(
-        address: SocketAddr,
-        (halves, buffer): (Halves, Option<SendBuffer>),
-        version: u8,
-        priority: Priority,
-        tasks: &Tasks,
-    ) -> Self {
+    pub(super) fn start(address: SocketAddr, halves: Halves, version: u8, priority: Priority, tasks: &Tasks) -> Self {
         let Halves { read, write, is_encrypted } = halves;
         let pending = PendingCalls { calls: BTreeMap::new(), outbox: Outbox::new(), is_closed: false };
         let shared = Arc::new(Shared {
             pending: Mutex::new(pending),
             has_frames: Notify::new(),
             liveness: Arc::default(),
-            retractions: Retractions::default(),
             closed: CancellationToken::new(),
         });
         let read = Box::new(Watched::new(read, Arc::clone(&shared.liveness)));
@@ -163,17 +139,9 @@ impl Connection {
         let calls = Arc::clone(&shared);
         tasks.spawn("rpc client connection", async move {
             let expects_more = || priority != Priority::Urgent && calls.lock().calls.len() > 1;
-            let traffic = async {
-                tokio::select! {
-                    () = read_frames(read, &calls) => {}
-                    () = write_frames(write, &calls.has_frames, expects_more, |bytes| calls.fill(bytes)) => {}
-                }
-            };
-            // The buffer is examined before the notice of a retraction enters it.
             tokio::select! {
-                biased;
-                () = calls.retractions.until_stuck(buffer, &calls.liveness) => {}
-                () = traffic => {}
+                () = read_frames(read, &calls) => {}
+                () = write_frames(write, &calls.has_frames, expects_more, |bytes| calls.fill(bytes)) => {}
                 () = calls.closed.cancelled() => {}
                 () = token.cancelled() => {}
             }
@@ -213,32 +181,24 @@ impl Connection {
     /// Sends a request and returns the response. The handler has the time until `deadline`; the time on the link is
     /// added while the peer is heard.
     pub async fn call(&self, service: Service, payload: Bytes, deadline: Moment) -> Result<Bytes, Error> {
-        self.send(self.new_call(false), service, payload, deadline).await
+        self.send(None, service, payload, deadline).await
     }
 
-    /// Like [`Self::call`], for a request that must not arrive once it is given up, or its caller is gone.
+    /// Like [`Self::call`], and passes the [arrival](agent_runtime::arrival) of the current task's write on.
     pub(super) async fn call_write(&self, service: Service, payload: Bytes, deadline: Moment) -> Result<Bytes, Error> {
-        presence::check()
-            .map_err(|gone| Error::NeverSent { address: self.address(), reason: Unsent::Abandoned(gone) })?;
-        let call = self.new_call(true);
-        let mut response = std::pin::pin!(self.send(call, service, payload, deadline));
-        if let Some(caller) = presence::current() {
-            tokio::select! {
-                biased;
-                response = &mut response => return response,
-                () = self.inner.pass_on_departure(call.id, &caller) => {}
-            }
-        }
-        response.await
+        let stamp = Stamp::of_current().filter(|_| self.inner.version >= VERSION_STAMPS);
+        self.send(stamp, service, payload, deadline).await
     }
 
-    fn new_call(&self, is_write: bool) -> NewCall {
-        NewCall { id: self.inner.next.fetch_add(1, Ordering::Relaxed), is_write }
-    }
-
-    async fn send(&self, call: NewCall, service: Service, payload: Bytes, deadline: Moment) -> Result<Bytes, Error> {
-        let NewCall { id, is_write } = call;
+    async fn send(
+        &self,
+        stamp: Option<Stamp>,
+        service: Service,
+        payload: Bytes,
+        deadline: Moment,
+    ) -> Result<Bytes, Error> {
         let inner = &*self.inner;
+        let id = inner.next.fetch_add(1, Ordering::Relaxed);
         let address = inner.address;
         let never = |reason| Error::NeverSent { address, reason };
         if payload.len() > FRAME_BYTES_MAX {
@@ -249,8 +209,8 @@ impl Connection {
             return Err(never(Unsent::Deadline));
         }
         let left_ms = u32::try_from(within.as_millis()).unwrap_or(u32::MAX).max(1);
-        let request = Frame::Request { id, service: service as u8, left_ms, payload };
-        let mut outcome = inner.shared.register(request, is_write).map_err(never)?;
+        let request = Frame::Request { id, service: service as u8, left_ms, stamp, payload };
+        let mut outcome = inner.shared.register(request).map_err(never)?;
         let _guard = CallGuard { shared: &inner.shared, id };
         let start = Instant::now();
         let mut expiry = start + within;
@@ -276,22 +236,6 @@ impl Connection {
 }
 
 impl Inner {
-    /// Tells the peer when the caller of a write is gone. At the cutoff, withdraws what has not left.
-    async fn pass_on_departure(&self, id: u64, caller: &Presence) {
-        let has_notice = self.version >= VERSION_ABANDON;
-        let grace = caller.until_gone().await;
-        if has_notice && !grace.is_zero() {
-            self.shared.abandon(id, grace);
-        }
-        caller.until_cutoff().await;
-        let has_left = !self.shared.lock().outbox.holds(id);
-        if has_notice && has_left {
-            self.shared.abandon(id, Duration::ZERO);
-        } else {
-            self.shared.give_up(id);
-        }
-    }
-
     /// The end of a call, as far as is known now.
     fn expiry(&self, id: u64, start: Instant, within: Duration) -> Instant {
         let sent_at = self.shared.lock().calls.get(&id).and_then(|call| call.sent_at);
@@ -316,7 +260,7 @@ impl Shared {
         self.pending.lock()
     }
 
-    fn register(&self, request: Frame, is_write: bool) -> Result<oneshot::Receiver<CallOutcome>, Unsent> {
+    fn register(&self, request: Frame) -> Result<oneshot::Receiver<CallOutcome>, Unsent> {
         let mut pending = self.lock();
         if pending.is_closed {
             return Err(Unsent::Closed);
@@ -327,7 +271,7 @@ impl Shared {
             return Err(Unsent::TooMany(RPC_CALLS.max()));
         }
         let (sender, outcome) = oneshot::channel();
-        pending.calls.insert(request.id(), PendingCall { outcome: sender, is_write, sent_at: None });
+        pending.calls.insert(request.id(), PendingCall { outcome: sender, sent_at: None });
         pending.outbox.push(request, ());
         drop(pending);
         self.has_frames.notify_one();
@@ -352,16 +296,13 @@ impl Shared {
         }
     }
 
-    /// Sends the notice that the caller of a write is gone. The call goes on waiting for its response.
-    fn abandon(&self, id: u64, grace: Duration) {
+    /// Answers the question for this agent's clock, unless the call was given up.
+    fn send_clock(&self, id: u64) {
         let mut pending = self.lock();
-        let Some(call) = pending.calls.get(&id) else { return };
-        if let Some(sent_at) = call.sent_at.filter(|_| grace.is_zero()) {
-            self.retractions.add(sent_at);
+        if pending.calls.contains_key(&id) {
+            pending.outbox.push(Frame::Clock { id, micros: peer_clock::reading() }, ());
+            self.has_frames.notify_one();
         }
-        let grace_ms = u32::try_from(grace.as_millis()).unwrap_or(u32::MAX);
-        pending.outbox.push_behind(Frame::Abandon { id, grace_ms }, ());
-        self.has_frames.notify_one();
     }
 
     /// Ends a call that has no outcome yet: withdraws its request, and cancels it if it has begun to leave.
@@ -370,9 +311,6 @@ impl Shared {
         let Some(call) = pending.calls.remove(&id) else { return };
         let sent = call.sent_at.is_some();
         pending.outbox.withdraw(id);
-        if let Some(sent_at) = call.sent_at.filter(|_| call.is_write) {
-            self.retractions.add(sent_at);
-        }
         if sent {
             pending.outbox.push(Frame::Cancel { id }, ());
             self.has_frames.notify_one();
@@ -493,9 +431,10 @@ async fn read_frames(read: ReadHalf, shared: &Shared) {
             Ok(Frame::Reply { id, payload }) => shared.complete(id, CallOutcome::Reply(payload)),
             Ok(Frame::Refusal { id, refusal }) => shared.complete(id, CallOutcome::Refused(refusal)),
             Ok(Frame::Expired { id }) => shared.complete(id, CallOutcome::Expired { sent: true }),
+            Ok(Frame::AskClock { id }) => shared.send_clock(id),
             // The peer's process ended without closing the TLS session, or the network failed.
             Err(WireError::Io(_)) => return,
-            Ok(Frame::Request { .. } | Frame::Cancel { .. } | Frame::Abandon { .. }) | Err(_) => {
+            Ok(Frame::Request { .. } | Frame::Cancel { .. } | Frame::Abandon { .. } | Frame::Clock { .. }) | Err(_) => {
                 metrics::counter!("quorate.rpc.garbage").increment(1);
                 return;
             }

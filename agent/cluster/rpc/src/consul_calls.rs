@@ -2,36 +2,35 @@
 //!
 //! `backend` translates its requests for this. As in `connection`, an error reports whether the call may have arrived.
 //! A call that its caller gives up goes on to its end. Consul's servers close the whole connection when a stream is reset
-//! before they have read from it, and log an error when that happens later. A write that is given up is not begun, or
-//! else its stream is half-closed, at which Quorate's servers stop holding it.
+//! before they have read from it, and log an error when that happens later.
+//!
+//! A write has a `Stamp` in its header, which Consul's servers skip. Quorate's may ask for the clock before they answer.
 
 use std::collections::HashMap;
-use std::future::pending;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use agent_runtime::clock;
-use agent_runtime::presence::{self, CallerGone, Presence};
 use agent_runtime::tasks::Tasks;
 use bytes::{Bytes, BytesMut};
+use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
-use futures_util::{FutureExt, StreamExt};
 use parking_lot::Mutex;
 use serde::Deserialize;
 use shared_time::Moment;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{Semaphore, oneshot};
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_yamux::{Config, Control, Session};
 
 use super::answer_order::AnswerOrder;
 use super::connection::{Calls, dial_error, flush, open_stream};
 use super::liveness::Watched;
-use super::msgpack::{Scan, StructWriter, decode};
-use super::send_buffer::{Retractions, SendBuffer};
+use super::msgpack::{Scan, StructWriter, decode, encode};
+use super::peer_clock::{self, Stamp};
 use super::server::CONSUL_TLS;
 use super::stream::Stream;
 use super::wire::{make_room, take_message};
@@ -58,6 +57,8 @@ pub struct ConsulAnswer {
     pub error: String,
     /// The message that follows the header of the answer.
     pub body: Bytes,
+    /// This is no answer yet, but the question for the clock of the caller.
+    asks_clock: bool,
 }
 
 /// A server has one connection for the calls that may be repeated, and one for the others.
@@ -104,7 +105,6 @@ pub(super) struct Connection {
     control: Control,
     link: Arc<YamuxLink>,
     answers: Arc<AnswerOrder>,
-    retractions: Arc<Retractions>,
     closed: CancellationToken,
     is_encrypted: bool,
     opened_at: Moment,
@@ -116,12 +116,7 @@ pub(super) struct Connection {
 
 impl Connection {
     /// Starts the session of a connection after its first byte.
-    pub(super) fn start(
-        stream: Box<dyn ByteStream>,
-        buffer: Option<SendBuffer>,
-        is_encrypted: bool,
-        tasks: &Tasks,
-    ) -> Self {
+    pub(super) fn start(stream: Box<dyn ByteStream>, is_encrypted: bool, tasks: &Tasks) -> Self {
         let link = Arc::new(YamuxLink::default());
         // The yamux session answers pings, and closes the connection if the peer leaves its pings unanswered for 30
         // seconds.
@@ -132,13 +127,8 @@ impl Connection {
         let _in_use = Arc::new(unused.clone().drop_guard());
         let stop = tasks.token();
         let ended = closed.clone();
-        let retractions = Arc::new(Retractions::default());
-        let retracted = Arc::clone(&retractions);
-        let watched = Arc::clone(&link);
         tasks.spawn("consul rpc connection", async move {
             tokio::select! {
-                biased;
-                () = retracted.until_stuck(buffer, &watched.liveness) => {}
                 // Servers open no streams, so this loop only drives the session until it ends.
                 () = async { while let Some(Ok(_)) = session.next().await {} } => {}
                 () = unused.cancelled() => {}
@@ -148,17 +138,7 @@ impl Connection {
         });
         let opened_at = clock::now();
         let has_answered = Arc::default();
-        Self {
-            control,
-            link,
-            answers: Arc::default(),
-            retractions,
-            closed,
-            is_encrypted,
-            opened_at,
-            has_answered,
-            _in_use,
-        }
+        Self { control, link, answers: Arc::default(), closed, is_encrypted, opened_at, has_answered, _in_use }
     }
 
     /// None: the connection is closed.
@@ -166,8 +146,7 @@ impl Connection {
         Some(self.link.stream(self.control.clone().open_stream().await.ok()?))
     }
 
-    /// Makes a call on a new stream. The server has `within` for its answer. The time on the link is added. The stream
-    /// is half-closed once the request has left and `departure` has returned.
+    /// Makes a call on a new stream. The server has `within` for its answer. The time on the link is added.
     pub(super) async fn call(
         &self,
         address: SocketAddr,
@@ -175,31 +154,12 @@ impl Connection {
         request: BytesMut,
         within: Duration,
         bytes_max: usize,
-        departure: impl Future<Output = ()>,
     ) -> Result<ConsulAnswer, Error> {
-        let liveness = &self.link.liveness;
-        let exchange = async {
-            let sending = self.closed.run_until_cancelled(self.link.send(&mut stream, request));
-            if liveness.timeout(within, sending).await.ok_or(Error::TimedOut(address))? != Some(true) {
-                return Err(Error::Closed(address));
-            }
-            let expected = self.answers.expect();
-            let (read, mut write) = tokio::io::split(&mut stream);
-            let mut watched = Watched::new(read, Arc::clone(&expected));
-            let half_close = async {
-                departure.await;
-                let _ = write.shutdown().await;
-                pending().await
-            };
-            let answer = tokio::select! {
-                biased;
-                answer = liveness.timeout(within, read_answer(address, &mut watched, bytes_max)) => answer,
-                () = expected.passed_over(within) => None,
-                () = half_close => None,
-            };
-            answer.ok_or(Error::TimedOut(address))?
-        };
-        let answer = exchange.await;
+        let mut answer = self.exchange(address, &mut stream, request, within, bytes_max).await;
+        if answer.as_ref().is_ok_and(|answer| answer.asks_clock) {
+            let clock = BytesMut::from(&*encode(&peer_clock::reading()));
+            answer = self.exchange(address, &mut stream, clock, within, bytes_max).await;
+        }
         // Without a shutdown the stream is reset, which frees the rest of the answer at the server.
         if !matches!(answer, Err(Error::AnswerTooLarge { .. })) {
             let _ = stream.shutdown().await;
@@ -208,43 +168,28 @@ impl Connection {
         answer
     }
 
-    /// Like [`Self::call`], for a request that must not arrive after the cutoff of its `caller`.
-    async fn call_write(
+    /// Sends one message, and reads the answer.
+    async fn exchange(
         &self,
         address: SocketAddr,
-        mut stream: YamuxStream,
-        request: BytesMut,
+        stream: &mut YamuxStream,
+        message: BytesMut,
         within: Duration,
-        caller: &Presence,
+        bytes_max: usize,
     ) -> Result<ConsulAnswer, Error> {
-        if caller.is_past_cutoff() {
-            let _ = stream.shutdown().await;
-            return Err(Error::NeverSent { address, reason: Unsent::Abandoned(CallerGone) });
+        let liveness = &self.link.liveness;
+        let sending = self.closed.run_until_cancelled(self.link.send(stream, message));
+        if liveness.timeout(within, sending).await.ok_or(Error::TimedOut(address))? != Some(true) {
+            return Err(Error::Closed(address));
         }
-        let sent_at = Instant::now();
-        let departure = caller.until_gone().map(drop);
-        let mut call = std::pin::pin!(self.call(address, stream, request, within, ANSWER_BYTES_MAX, departure));
+        let expected = self.answers.expect();
+        let mut watched = Watched::new(stream, Arc::clone(&expected));
         let answer = tokio::select! {
             biased;
-            () = caller.until_cutoff() => {
-                self.retractions.add(sent_at);
-                call.await
-            }
-            answer = &mut call => answer,
+            answer = liveness.timeout(within, read_answer(address, &mut watched, bytes_max)) => answer,
+            () = expected.passed_over(within) => None,
         };
-        if matches!(answer, Err(Error::TimedOut(_))) {
-            self.retractions.add(sent_at);
-        }
-        answer
-    }
-}
-
-/// Makes a caller leave when dropped.
-struct Leaves(Presence);
-
-impl Drop for Leaves {
-    fn drop(&mut self) {
-        self.0.leave(Duration::ZERO);
+        answer.ok_or(Error::TimedOut(address))?
     }
 }
 
@@ -252,6 +197,7 @@ impl Drop for Leaves {
 #[serde(rename_all = "PascalCase", default)]
 struct Header {
     error: String,
+    asks_clock: bool,
 }
 
 impl Pool {
@@ -276,41 +222,25 @@ impl Pool {
             let (answered, answer) = oneshot::channel();
             let pool = self.clone();
             let stop = self.inner.tasks.token();
-            let method = method.to_owned();
-            // The call has a caller of its own, which also leaves when this future is dropped.
-            let waiter = (calls == Calls::Unrepeatable).then(Presence::default);
-            let _leaves = waiter.clone().map(Leaves);
-            let of_call = waiter.clone();
+            let stamp = (calls == Calls::Unrepeatable).then(Stamp::of_current).flatten();
+            let request = stamped_request(method, stamp, arguments);
             self.inner.tasks.spawn("consul call", async move {
-                let call = pool.complete_consul_call((address, calls), &method, arguments, within, of_call);
+                let call = pool.complete_consul_call((address, calls), request, within);
                 if let Some(answer) = stop.run_until_cancelled(call).await {
                     // An error is ignored: it means that the caller has given up.
                     let _ = answered.send(answer);
                 }
                 drop(permit);
             });
-            let mut answer = answer.map(|answer| answer.unwrap_or(Err(Error::Closed(address))));
-            if let Some((waiter, caller)) = waiter.zip(presence::current()) {
-                let pass_on_departure = async {
-                    waiter.leave(caller.until_gone().await);
-                    caller.until_cutoff().await;
-                };
-                tokio::select! {
-                    answer = &mut answer => return answer,
-                    () = pass_on_departure => waiter.leave(Duration::ZERO),
-                }
-            }
-            answer.await
+            answer.await.unwrap_or(Err(Error::Closed(address)))
         })
     }
 
     async fn complete_consul_call(
         &self,
         (address, calls): Key,
-        method: &str,
-        arguments: Vec<u8>,
+        request: BytesMut,
         within: Duration,
-        writer: Option<Presence>,
     ) -> Result<ConsulAnswer, Error> {
         let never = |reason| Error::NeverSent { address, reason };
         let deadline = clock::now() + within;
@@ -319,11 +249,7 @@ impl Pool {
             Err(_) => return Err(never(Unsent::Deadline)),
         };
         let within = deadline.since(clock::now());
-        let request = request(method, arguments);
-        match writer {
-            Some(writer) => connection.call_write(address, stream, request, within, &writer).boxed().await,
-            None => connection.call(address, stream, request, within, ANSWER_BYTES_MAX, pending()).await,
-        }
+        connection.call(address, stream, request, within, ANSWER_BYTES_MAX).await
     }
 
     /// Calls `AutoEncrypt.Sign` on a server of either program, on a connection of its own.
@@ -459,19 +385,22 @@ impl Pool {
     }
 
     async fn dial_consul(&self, key: Key) -> Result<Connection, DialError> {
-        let start = Instant::now();
         let stream = self.open_consul(key, ConsulProtocol::Multiplexed as u8).await?;
-        let carries_writes = key.1 == Calls::Unrepeatable;
-        let buffer =
-            carries_writes.then(|| SendBuffer::of(&stream, start.elapsed())).transpose().map_err(dial_error)?;
         let is_encrypted = matches!(stream, Stream::Tls(_));
-        Ok(Connection::start(stream.into_whole(), buffer, is_encrypted, &self.inner.tasks))
+        Ok(Connection::start(stream.into_whole(), is_encrypted, &self.inner.tasks))
     }
 }
 
 pub(super) fn request(method: &str, arguments: Vec<u8>) -> BytesMut {
-    let header = StructWriter::default().field("ServiceMethod", method).field("Seq", &1).finish();
-    Bytes::from([header, arguments].concat()).into()
+    stamped_request(method, None, arguments)
+}
+
+fn stamped_request(method: &str, stamp: Option<Stamp>, arguments: Vec<u8>) -> BytesMut {
+    let mut header = StructWriter::default().field("ServiceMethod", method).field("Seq", &1);
+    if let Some(stamp) = stamp {
+        header = header.field("Stamp", &stamp);
+    }
+    Bytes::from([header.finish(), arguments].concat()).into()
 }
 
 /// Makes the only call of a connection without yamux.
@@ -497,11 +426,11 @@ async fn read_answer(
     let mut received = BytesMut::new();
     let header = read_up_to(stream, &mut received, bytes_max).await.map_err(failed)?;
     let body = read_up_to(stream, &mut received, bytes_max).await.map_err(failed)?;
-    let Ok(Header { error }) = decode(&header) else {
+    let Ok(Header { error, asks_clock }) = decode(&header) else {
         metrics::counter!("quorate.rpc.garbage").increment(1);
         return Err(Error::Closed(address));
     };
-    Ok(ConsulAnswer { error, body })
+    Ok(ConsulAnswer { error, body, asks_clock })
 }
 
 enum ReadError {

@@ -98,7 +98,7 @@ async fn an_error_says_whether_the_call_may_have_arrived() {
     ] {
         let within = if method == "Test.Stall" { Duration::from_millis(100) } else { PATIENCE };
         let found = match pool.call_consul((address, Calls::Repeatable), method, vec![0x80], within).await {
-            Ok(ConsulAnswer { error, body }) => format!("{error:?} {body:?}"),
+            Ok(ConsulAnswer { error, body, .. }) => format!("{error:?} {body:?}"),
             Err(Error::Closed(_)) => "closed".to_owned(),
             Err(Error::TimedOut(_)) => "timed out".to_owned(),
             Err(other) => other.to_string(),

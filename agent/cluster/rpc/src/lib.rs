@@ -15,8 +15,8 @@ mod liveness;
 pub mod msgpack;
 mod outbox;
 pub mod payload;
+mod peer_clock;
 mod pool;
-mod send_buffer;
 mod server;
 #[cfg(test)]
 mod slow_link_tests;
@@ -30,7 +30,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_runtime::presence::CallerGone;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use shared_time::Moment;
@@ -38,6 +37,7 @@ use shared_time::Moment;
 pub use self::connection::{Calls, Connection, flush};
 pub use self::consul_calls::{AUTO_ENCRYPT_SIGN, ConsulAnswer, read_message};
 pub use self::liveness::OVERTIME_MAX;
+pub use self::peer_clock::{PeerClock, Stamp};
 pub use self::pool::Pool;
 pub use self::server::serve;
 pub use self::stream::Bytes as ByteStream;
@@ -146,7 +146,7 @@ pub enum RefusalCode {
 pub type HandlerResult = Result<Bytes, Refusal>;
 
 /// Handles the requests of one service. Its future is dropped at the deadline, or when the peer cancels the call.
-/// It runs with the [presence](agent_runtime::presence) of the caller that the peer works for.
+/// A write runs with its [arrival](agent_runtime::arrival).
 pub type Handler = Arc<dyn Fn(Call) -> BoxFuture<'static, HandlerResult> + Send + Sync>;
 
 /// The handlers of the services that an agent offers.
@@ -214,8 +214,6 @@ pub enum Unsent {
     TooMany(usize),
     #[error("a payload of {0} bytes exceeds the frame limit")]
     TooLarge(usize),
-    #[error(transparent)]
-    Abandoned(CallerGone),
 }
 
 /// The reason why a connection could not be opened.

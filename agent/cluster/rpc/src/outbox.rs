@@ -23,8 +23,8 @@ pub(super) struct Outbox<T> {
 }
 
 struct Lane<T> {
-    /// By the ID of the call, so that the oldest call is served first, and by whether the frame follows another.
-    waiting: BTreeMap<(u64, bool), (Frame, T)>,
+    /// By the ID of the call, so that the oldest call is served first.
+    waiting: BTreeMap<u64, (Frame, T)>,
     /// The ID and the rest of the frame that has begun to leave.
     rest: Option<(u64, Chain<Bytes, Bytes>)>,
 }
@@ -36,31 +36,14 @@ impl<T> Outbox<T> {
     }
 
     pub(super) fn push(&mut self, frame: Frame, kept: T) {
-        self.lanes[lane_of(frame.length())].waiting.insert((frame.id(), false), (frame, kept));
-    }
-
-    /// Adds a small frame that must not overtake the first frame of its call.
-    pub(super) fn push_behind(&mut self, frame: Frame, kept: T) {
-        let lane = self.lane_with(frame.id()).unwrap_or_default();
-        self.lanes[lane].waiting.insert((frame.id(), true), (frame, kept));
-    }
-
-    /// Whether any part of the first frame of this call has yet to leave.
-    pub(super) fn holds(&self, id: u64) -> bool {
-        self.lane_with(id).is_some()
-    }
-
-    fn lane_with(&self, id: u64) -> Option<usize> {
-        let is_leaving = |lane: &Lane<T>| lane.rest.as_ref().is_some_and(|(begun, _)| *begun == id);
-        self.lanes.iter().position(|lane| is_leaving(lane) || lane.waiting.contains_key(&(id, false)))
+        self.lanes[lane_of(frame.length())].waiting.insert(frame.id(), (frame, kept));
     }
 
     /// Removes the frames of this call. One that has begun to leave ends with an empty part, which makes the peer drop
     /// it.
     pub(super) fn withdraw(&mut self, id: u64) {
         for lane in &mut self.lanes {
-            lane.waiting.remove(&(id, false));
-            lane.waiting.remove(&(id, true));
+            lane.waiting.remove(&id);
             if let Some((_, rest)) = lane.rest.as_mut().filter(|(begun, _)| *begun == id) {
                 *rest = Bytes::new().chain(Bytes::new());
             }
@@ -83,7 +66,7 @@ impl<T> Outbox<T> {
         let lane = &mut self.lanes[self.turn];
         let end = into.len() + PART_BYTES;
         while lane.rest.is_none() && into.len() < end {
-            let Some(((id, _), (frame, _kept))) = lane.waiting.pop_first() else { return };
+            let Some((id, (frame, _kept))) = lane.waiting.pop_first() else { return };
             begins(id);
             if frame.length() <= PART_BYTES {
                 frame.write(into);
@@ -177,23 +160,6 @@ mod tests {
         outbox.push(reply(3, 300_000), ());
         drain(&mut outbox, &mut sent);
         assert_eq!(decode(sent).iter().map(Frame::id).collect::<Vec<_>>(), [2, 3]);
-    }
-
-    #[test]
-    fn a_frame_that_is_pushed_behind_another_arrives_after_it() {
-        for (length, has_begun) in [(10, false), (300_000, false), (300_000, true)] {
-            let mut outbox = Outbox::new();
-            outbox.push(reply(1, length), ());
-            let mut sent = BytesMut::new();
-            if has_begun {
-                outbox.fill(&mut sent, drop);
-            }
-            let notice = Frame::Abandon { id: 1, grace_ms: 5 };
-            outbox.push_behind(notice.clone(), ());
-            assert!(outbox.holds(1));
-            drain(&mut outbox, &mut sent);
-            assert!(decode(sent) == [reply(1, length), notice] && !outbox.holds(1), "{length} bytes");
-        }
     }
 
     proptest! {

@@ -233,9 +233,8 @@ impl Pool {
         self.call_over((address, Priority::Bulk, 2 + LONG_CALL_CONNECTIONS), service, payload, within).await
     }
 
-    /// Like [`Pool::call`], for a write. It is not delivered once it is given up, or the
-    /// [caller](agent_runtime::presence) of this task is gone. Unrepeatable writes have a separate connection, which
-    /// outlasts a short partition.
+    /// Like [`Pool::call`], for a write, which takes its [arrival](agent_runtime::arrival) along. Unrepeatable writes
+    /// have a separate connection, which outlasts a short partition.
     pub async fn call_write(
         &self,
         (address, calls): (SocketAddr, Calls),

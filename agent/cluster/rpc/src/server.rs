@@ -8,11 +8,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_runtime::arrival;
 use agent_runtime::clock;
 use agent_runtime::conditions::{self, EXPLAINED, REFUSAL_TIME};
 use agent_runtime::connection_limit::{ConnectionLimit, ConnectionPermit};
 use agent_runtime::limits::RPC_CALLS;
-use agent_runtime::presence::Presence;
 use agent_runtime::sockets::Listeners;
 use agent_runtime::tasks::Tasks;
 use agent_tls::{Certificates, Purpose, handshake};
@@ -32,7 +32,7 @@ use super::stream::{self, Halves, ReadHalf, Stream};
 use super::wire::{self, Codec, Frame, PROTOCOL, REPLY_BYTES_MAX, WelcomeError, WireError};
 use super::{
     Call, ConsulConnection, ConsulHandler, ConsulProtocol, FRAME_BYTES_MAX, Handler, HandlerResult, Handlers, Limits,
-    Priority, Refusal, RefusalCode, Service,
+    PeerClock, Priority, Refusal, RefusalCode, Service, Stamp,
 };
 
 /// The most connections in the handshake. Further ones wait for as long as a handshake may take, since all clients may
@@ -248,6 +248,7 @@ struct ServerConnection {
     /// Limits the memory of the requests in progress, with one permit for each KiB.
     memory: Arc<Semaphore>,
     requests: Mutex<BTreeMap<u64, RunningRequest>>,
+    peer_clock: PeerClock,
     requests_total: metrics::Counter,
     refused_total: metrics::Counter,
 }
@@ -255,7 +256,8 @@ struct ServerConnection {
 /// A request in progress. Dropping it cancels its handler.
 struct RunningRequest {
     _cancel: oneshot::Sender<()>,
-    caller: Presence,
+    /// Set while the request waits for the clock of its sender.
+    clock: Option<oneshot::Sender<i64>>,
 }
 
 /// The permits of a request. Its response keeps them while it waits for the writer, which limits that queue.
@@ -275,6 +277,7 @@ pub(super) async fn serve_connection(opened: AgentConnection, peer: SocketAddr, 
         has_responses: Notify::new(),
         memory: Arc::new(Semaphore::new(REQUEST_KIB_MAX)),
         requests: Mutex::default(),
+        peer_clock: PeerClock::default(),
         requests_total: metrics::counter!("consul.rpc.request"),
         refused_total: metrics::counter!("consul.rpc.request_error"),
     });
@@ -314,30 +317,33 @@ async fn read_frames(read: ReadHalf, server: &Server, connection: &Arc<ServerCon
     let mut frames = FramedRead::new(read, Codec::server());
     while let Some(frame) = frames.next().await {
         match frame {
-            Ok(Frame::Request { id, service, left_ms, payload }) => {
+            Ok(Frame::Request { id, service, left_ms, stamp, payload }) => {
                 let kib = u32::try_from(payload.len() >> 10).unwrap_or(u32::MAX).saturating_add(1);
                 // Backpressure: a peer that sends faster than its requests complete has to wait here.
                 let Ok(memory) = Arc::clone(&connection.memory).acquire_many_owned(kib).await else { return };
                 let time_left = Duration::from_millis(u64::from(left_ms));
                 let memory = Arc::new(memory);
-                let request = IncomingRequest { id, service, time_left, payload, memory: Arc::clone(&memory) };
+                let request = IncomingRequest { id, service, time_left, stamp, payload, memory: Arc::clone(&memory) };
                 if let Err(code) = start_request(server, connection, request) {
                     let refusal = Refusal::new(code, format!("service {service}"));
                     connection.respond(Frame::Refusal { id, refusal }, Permits { _memory: memory, _of_address: None });
                 }
             }
-            Ok(Frame::Cancel { id }) => {
+            // Release 0.8.0 grants a grace to a caller that may only have half-closed.
+            Ok(Frame::Abandon { grace_ms: 1.., .. }) => {}
+            Ok(Frame::Cancel { id } | Frame::Abandon { id, .. }) => {
                 connection.lock().remove(&id);
                 connection.responses.lock().withdraw(id);
             }
-            Ok(Frame::Abandon { id, grace_ms }) => {
-                if let Some(request) = connection.lock().get(&id) {
-                    request.caller.leave(Duration::from_millis(u64::from(grace_ms)));
-                }
+            Ok(Frame::Clock { id, micros }) => {
+                let waiting = connection.lock().get_mut(&id).and_then(|request| request.clock.take());
+                // An error is ignored: the request has just ended.
+                let _ = waiting.map(|waiting| waiting.send(micros));
             }
             // The peer's process ended without closing the TLS session, or the network failed.
             Err(WireError::Io(_)) => return,
-            Ok(Frame::Reply { .. } | Frame::Refusal { .. } | Frame::Expired { .. }) | Err(_) => {
+            Ok(Frame::Reply { .. } | Frame::Refusal { .. } | Frame::Expired { .. } | Frame::AskClock { .. })
+            | Err(_) => {
                 metrics::counter!("quorate.rpc.garbage").increment(1);
                 let peer = connection.peer;
                 tracing::error!(target: "agent.server.rpc", %peer, "connection closed: invalid frame");
@@ -351,6 +357,7 @@ struct IncomingRequest {
     id: u64,
     service: u8,
     time_left: Duration,
+    stamp: Option<Stamp>,
     payload: Bytes,
     memory: Arc<OwnedSemaphorePermit>,
 }
@@ -361,7 +368,7 @@ fn start_request(
     connection: &Arc<ServerConnection>,
     request: IncomingRequest,
 ) -> Result<(), RefusalCode> {
-    let IncomingRequest { id, service, time_left, payload, memory } = request;
+    let IncomingRequest { id, service, time_left, stamp, payload, memory } = request;
     let service = Service::of(service).ok_or(RefusalCode::NoService)?;
     let handler = server.handlers.iter().find(|(known, _)| *known == service);
     let handler = handler.map(|(_, handler)| Arc::clone(handler)).ok_or(RefusalCode::NoService)?;
@@ -387,9 +394,8 @@ fn start_request(
         RefusalCode::Busy
     })?;
     let (_cancel, cancelled) = oneshot::channel();
-    let caller = Presence::default();
     // An ID that is in use is refused: the client could not tell the two responses apart.
-    if connection.lock().insert(id, RunningRequest { _cancel, caller: caller.clone() }).is_some() {
+    if connection.lock().insert(id, RunningRequest { _cancel, clock: None }).is_some() {
         return Err(RefusalCode::Malformed);
     }
     // The messages of Raft are not counted as requests, as in Consul.
@@ -398,11 +404,27 @@ fn start_request(
     }
     let may_be_server = connection.is_server;
     let call = Call { service, priority, peer, may_be_server, deadline: clock::now() + time_left, payload };
-    let response = handler(call);
+    let mut response = handler(call);
+    if let Some(stamp) = stamp {
+        response = with_arrival(Arc::clone(connection), id, stamp, Arc::clone(&memory), response).boxed();
+    }
     let permits = Permits { _memory: memory, _of_address: Some(permit) };
-    let request = run_request(Arc::clone(connection), id, caller.scope(response), cancelled, time_left, permits);
+    let request = run_request(Arc::clone(connection), id, response, cancelled, time_left, permits);
     server.tasks.spawn("rpc request", request);
     Ok(())
+}
+
+/// Runs the handler of a write once its arrival is known.
+async fn with_arrival(
+    connection: Arc<ServerConnection>,
+    id: u64,
+    stamp: Stamp,
+    memory: Arc<OwnedSemaphorePermit>,
+    response: impl Future<Output = HandlerResult>,
+) -> HandlerResult {
+    let arrival = connection.peer_clock.arrival(stamp, connection.ask_clock(id, memory)).await;
+    let cancelled = || Refusal::new(RefusalCode::Failed, "the call was cancelled");
+    arrival::scope(Some(arrival.ok_or_else(cancelled)?), response).await
 }
 
 async fn run_request(
@@ -436,6 +458,14 @@ async fn run_request(
 impl ServerConnection {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, RunningRequest>> {
         self.requests.lock()
+    }
+
+    /// Asks the sender of a request for its clock. None if the request is cancelled.
+    async fn ask_clock(&self, id: u64, memory: Arc<OwnedSemaphorePermit>) -> Option<i64> {
+        let (sender, answer) = oneshot::channel();
+        self.lock().get_mut(&id)?.clock = Some(sender);
+        self.respond(Frame::AskClock { id }, Permits { _memory: memory, _of_address: None });
+        answer.await.ok()
     }
 
     fn respond(&self, frame: Frame, permits: Permits) {

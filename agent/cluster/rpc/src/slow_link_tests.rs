@@ -112,12 +112,11 @@ impl Fixture {
         let (near, far) = link(&tasks, cut.clone());
         let (client, server) = match peer {
             Peer::Agent => {
-                let connection =
-                    Connection::start(ADDRESS, (halves(near), None), VERSION_LOWEST, Priority::Bulk, &tasks);
+                let connection = Connection::start(ADDRESS, halves(near), VERSION_LOWEST, Priority::Bulk, &tasks);
                 (Client::Agent(connection), serve_agent(far, tasks.clone()).boxed())
             }
             Peer::Yamux => {
-                let connection = consul_calls::Connection::start(Box::new(near), None, false, &tasks);
+                let connection = consul_calls::Connection::start(Box::new(near), false, &tasks);
                 (Client::Yamux(connection), serve_yamux(far, tasks.clone()).boxed())
             }
         };
@@ -131,17 +130,7 @@ impl Fixture {
             Client::Agent(agent) => agent.call(Service::Backend, request.into(), clock::now() + LIMIT).await?,
             Client::Yamux(yamux) => {
                 let stream = yamux.open_stream().await.expect("a stream");
-                yamux
-                    .call(
-                        ADDRESS,
-                        stream,
-                        consul_calls::request("Test", request),
-                        LIMIT,
-                        1 << 20,
-                        std::future::pending(),
-                    )
-                    .await?
-                    .body
+                yamux.call(ADDRESS, stream, consul_calls::request("Test", request), LIMIT, 1 << 20).await?.body
             }
         };
         assert_eq!(decode::<Bytes>(&body).ok().map(|body| body.len()), reply);

@@ -34,13 +34,6 @@ impl Stream {
         }
     }
 
-    pub(super) fn socket(&self) -> &TcpStream {
-        match self {
-            Self::Plain(stream) => stream,
-            Self::Tls(stream) => stream.get_ref().0,
-        }
-    }
-
     /// The certificates that the peer has shown.
     pub(super) fn peer_certificates(&self) -> Option<&[CertificateDer<'static>]> {
         match self {

@@ -242,13 +242,13 @@ async fn invalid_connections_are_closed_and_others_still_served() {
     }
     // A later version, that of 0.6.0, an unknown priority.
     for hello in [[0x40, 9, 12, 0], [0x40, 1, 2, 0], [0x40, 3, 4, 7]] {
-        assert_eq!(send_raw(fixture.address, &hello).await, [0x40, 0, 3, 4]);
+        assert_eq!(send_raw(fixture.address, &hello).await, [0x40, 0, 3, 5]);
     }
     let mut reply = BytesMut::from(&b"\x40\x01\x03\x01"[..]);
     reply.put_slice(b"\0\0\0\x09\x01\0\0\0\0\0\0\0\x01");
-    for garbage in [&reply[..], b"\x40\x01\x03\x01\xff\xff\xff\xff", b"\x40\x01\x03\x01\0\0\0\x09\x09\0\0\0\0\0\0\0\0"]
+    for garbage in [&reply[..], b"\x40\x01\x03\x01\xff\xff\xff\xff", b"\x40\x01\x03\x01\0\0\0\x09\x7f\0\0\0\0\0\0\0\0"]
     {
-        assert_eq!(send_raw(fixture.address, garbage).await, [0x40, 3, 3, 4], "{garbage:?}");
+        assert_eq!(send_raw(fixture.address, garbage).await, [0x40, 3, 3, 5], "{garbage:?}");
     }
     assert!(fixture.ask(Service::Raft, b"still", LONG).await.is_ok());
 }
@@ -275,7 +275,7 @@ async fn clients_that_connect_together_all_get_a_handshake() {
         stream.try_write(b"\x40\x01\x03\x01").expect("written");
     }
     for stream in &mut streams {
-        assert_eq!(stream.read_u32().await.expect("an answer").to_be_bytes(), [0x40, 3, 3, 4]);
+        assert_eq!(stream.read_u32().await.expect("an answer").to_be_bytes(), [0x40, 3, 3, 5]);
     }
 }
 

@@ -10,15 +10,15 @@ use bytes::buf::Chain;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use tokio_util::codec::Decoder;
 
-use super::{Priority, Refusal, RefusalCode};
+use super::{Priority, Refusal, RefusalCode, Stamp};
 
 /// The first byte of a connection.
 pub(super) const PROTOCOL: u8 = 0x40;
 /// The version of release 0.7.0.
 pub(super) const VERSION_LOWEST: u8 = 3;
-/// The first version with a notice for a write whose caller is gone.
-pub(super) const VERSION_ABANDON: u8 = 4;
-pub(super) const VERSION_HIGHEST: u8 = 4;
+/// The first version in which a write has a [`Stamp`].
+pub(super) const VERSION_STAMPS: u8 = 5;
+pub(super) const VERSION_HIGHEST: u8 = 5;
 pub(super) const HELLO_BYTES: usize = 4;
 
 /// The largest payload of a request. Holds the largest command of the Raft log.
@@ -26,7 +26,9 @@ pub const FRAME_BYTES_MAX: usize = 64 << 20;
 /// The size limit of a reply, and so of a list of keys that is read through another agent.
 pub(super) const REPLY_BYTES_MAX: usize = 2 << 30;
 /// The header of a request: kind, ID, service and time left.
-const HEAD_BYTES_MAX: usize = 14;
+const REQUEST_HEAD_BYTES: usize = 14;
+const STAMP_BYTES: usize = 16;
+const HEAD_BYTES_MAX: usize = REQUEST_HEAD_BYTES + STAMP_BYTES;
 const HEAD_BYTES_MIN: usize = 9;
 const REFUSAL_TEXT_BYTES_MAX: usize = 1_024;
 /// The most memory reserved for a frame before its bytes arrive, since the length may be forged.
@@ -55,17 +57,25 @@ const CANCEL: u8 = 3;
 const PART: u8 = 4;
 /// Empty: the time of the request has passed, and its handler was dropped.
 const EXPIRED: u8 = 5;
-/// `grace in ms u32`: the caller of a write is gone. Unlike a cancelled request, it is answered. Since version 4.
+/// `grace in ms u32`: the caller of a write is gone. Only version 4 sends it.
 const ABANDON: u8 = 6;
+/// `service u8 | time left in ms u32 | sent at, in µs i64 | waited, in µs u64 | payload`
+const STAMPED_REQUEST: u8 = 7;
+/// Empty: asks the sender of a stamped request for its clock.
+const ASK_CLOCK: u8 = 8;
+/// `clock in µs i64`
+const CLOCK: u8 = 9;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Frame {
-    Request { id: u64, service: u8, left_ms: u32, payload: Bytes },
+    Request { id: u64, service: u8, left_ms: u32, stamp: Option<Stamp>, payload: Bytes },
     Reply { id: u64, payload: Bytes },
     Refusal { id: u64, refusal: Refusal },
     Cancel { id: u64 },
     Expired { id: u64 },
     Abandon { id: u64, grace_ms: u32 },
+    AskClock { id: u64 },
+    Clock { id: u64, micros: i64 },
 }
 
 /// The lane of a frame of this length.
@@ -185,10 +195,11 @@ fn frame(mut bytes: Bytes) -> Result<Frame, WireError> {
     let kind = bytes.try_get_u8().map_err(short)?;
     let id = bytes.try_get_u64().map_err(short)?;
     match kind {
-        REQUEST => {
+        REQUEST | STAMPED_REQUEST => {
             let service = bytes.try_get_u8().map_err(short)?;
             let left_ms = bytes.try_get_u32().map_err(short)?;
-            Ok(Frame::Request { id, service, left_ms, payload: bytes })
+            let stamp = (kind == STAMPED_REQUEST).then(|| read_stamp(&mut bytes)).transpose().map_err(short)?;
+            Ok(Frame::Request { id, service, left_ms, stamp, payload: bytes })
         }
         REPLY => Ok(Frame::Reply { id, payload: bytes }),
         REFUSAL => {
@@ -199,8 +210,14 @@ fn frame(mut bytes: Bytes) -> Result<Frame, WireError> {
         CANCEL => Ok(Frame::Cancel { id }),
         EXPIRED => Ok(Frame::Expired { id }),
         ABANDON => Ok(Frame::Abandon { id, grace_ms: bytes.try_get_u32().map_err(short)? }),
+        ASK_CLOCK => Ok(Frame::AskClock { id }),
+        CLOCK => Ok(Frame::Clock { id, micros: bytes.try_get_i64().map_err(short)? }),
         other => Err(WireError::Kind(other)),
     }
+}
+
+fn read_stamp(bytes: &mut Bytes) -> Result<Stamp, bytes::TryGetError> {
+    Ok(Stamp { sent_micros: bytes.try_get_i64()?, waited_micros: bytes.try_get_u64()? })
 }
 
 impl Frame {
@@ -210,6 +227,8 @@ impl Frame {
         | Self::Refusal { id, .. }
         | Self::Cancel { id }
         | Self::Expired { id }
+        | Self::AskClock { id }
+        | Self::Clock { id, .. }
         | Self::Abandon { id, .. }) = self;
         *id
     }
@@ -217,10 +236,12 @@ impl Frame {
     /// The length as the frame announces it.
     pub(super) fn length(&self) -> usize {
         match self {
-            Self::Request { payload, .. } => HEAD_BYTES_MAX + payload.len(),
+            Self::Request { stamp: None, payload, .. } => REQUEST_HEAD_BYTES + payload.len(),
+            Self::Request { stamp: Some(_), payload, .. } => HEAD_BYTES_MAX + payload.len(),
             Self::Reply { payload, .. } => HEAD_BYTES_MIN + payload.len(),
             Self::Refusal { refusal, .. } => HEAD_BYTES_MIN + 1 + refusal.text.len().min(REFUSAL_TEXT_BYTES_MAX),
-            Self::Cancel { .. } | Self::Expired { .. } => HEAD_BYTES_MIN,
+            Self::Cancel { .. } | Self::Expired { .. } | Self::AskClock { .. } => HEAD_BYTES_MIN,
+            Self::Clock { .. } => HEAD_BYTES_MIN + 8,
             Self::Abandon { .. } => HEAD_BYTES_MIN + 4,
         }
     }
@@ -240,10 +261,14 @@ impl Frame {
     fn write_up_to_payload(self, into: &mut BytesMut) -> Bytes {
         let length = self.length();
         match self {
-            Self::Request { id, service, left_ms, payload } => {
-                write_head(length, REQUEST, id, into);
+            Self::Request { id, service, left_ms, stamp, payload } => {
+                write_head(length, if stamp.is_some() { STAMPED_REQUEST } else { REQUEST }, id, into);
                 into.put_u8(service);
                 into.put_u32(left_ms);
+                if let Some(Stamp { sent_micros, waited_micros }) = stamp {
+                    into.put_i64(sent_micros);
+                    into.put_u64(waited_micros);
+                }
                 return payload;
             }
             Self::Reply { id, payload } => {
@@ -260,6 +285,11 @@ impl Frame {
             Self::Abandon { id, grace_ms } => {
                 write_head(length, ABANDON, id, into);
                 into.put_u32(grace_ms);
+            }
+            Self::AskClock { id } => write_head(length, ASK_CLOCK, id, into),
+            Self::Clock { id, micros } => {
+                write_head(length, CLOCK, id, into);
+                into.put_i64(micros);
             }
         }
         Bytes::new()
@@ -373,7 +403,7 @@ mod tests {
     fn frames_have_golden_bytes() {
         let payload = Bytes::from_static(b"xy");
         check_golden(
-            Frame::Request { id: 0x0102, service: 2, left_ms: 0x0304, payload: payload.clone() },
+            Frame::Request { id: 0x0102, service: 2, left_ms: 0x0304, stamp: None, payload: payload.clone() },
             b"\0\0\0\x10\0\0\0\0\0\0\0\x01\x02\x02\0\0\x03\x04xy",
         );
         check_golden(Frame::Reply { id: 7, payload }, b"\0\0\0\x0b\x01\0\0\0\0\0\0\0\x07xy");
@@ -382,6 +412,13 @@ mod tests {
         check_golden(Frame::Cancel { id: 7 }, b"\0\0\0\x09\x03\0\0\0\0\0\0\0\x07");
         check_golden(Frame::Expired { id: 7 }, b"\0\0\0\x09\x05\0\0\0\0\0\0\0\x07");
         check_golden(Frame::Abandon { id: 7, grace_ms: 0x0102 }, b"\0\0\0\x0d\x06\0\0\0\0\0\0\0\x07\0\0\x01\x02");
+        check_golden(Frame::AskClock { id: 7 }, b"\0\0\0\x09\x08\0\0\0\0\0\0\0\x07");
+        check_golden(Frame::Clock { id: 7, micros: 2 }, b"\0\0\0\x11\x09\0\0\0\0\0\0\0\x07\0\0\0\0\0\0\0\x02");
+        let stamp = Some(Stamp { sent_micros: 3, waited_micros: 4 });
+        check_golden(
+            Frame::Request { id: 7, service: 1, left_ms: 2, stamp, payload: "x".into() },
+            b"\0\0\0\x1f\x07\0\0\0\0\0\0\0\x07\x01\0\0\0\x02\0\0\0\0\0\0\0\x03\0\0\0\0\0\0\0\x04x",
+        );
     }
 
     #[test]
@@ -415,16 +452,17 @@ mod tests {
 
     #[test]
     fn a_hello_negotiates_the_highest_common_version() {
-        assert_eq!(hello(Priority::Bulk), [0x40, 3, 4, 1]);
-        assert_eq!(read_hello([1, 9, 0]), Some((4, Priority::Urgent)));
+        assert_eq!(hello(Priority::Bulk), [0x40, 3, 5, 1]);
+        assert_eq!(read_hello([1, 9, 0]), Some((5, Priority::Urgent)));
+        assert_eq!(read_hello([3, 4, 0]), Some((4, Priority::Urgent)), "the hello of 0.8.0");
         assert_eq!(read_hello([1, 3, 0]), Some((3, Priority::Urgent)), "the hello of 0.7.0");
         assert_eq!(read_hello([1, 2, 0]), None);
-        assert_eq!(read_hello([5, 9, 0]), None);
+        assert_eq!(read_hello([6, 9, 0]), None);
         assert_eq!(read_hello([3, 4, 9]), None);
         assert_eq!(read_hello([9, 3, 0]), None);
         assert_eq!(read_welcome([0x40, 3, 1, 3]), Ok(3), "the welcome of 0.7.0");
         assert_eq!(read_welcome([0x40, 0, 1, 2]), Err(WelcomeError::TooOld));
-        assert!(read_welcome([0x40, 0, 5, 6]).is_err_and(|error| error.to_string().contains("versions 5 to 6")));
+        assert!(read_welcome([0x40, 0, 6, 7]).is_err_and(|error| error.to_string().contains("versions 6 to 7")));
         assert!(read_welcome(*b"HTTP").is_err_and(|error| error.to_string().contains("0x48")));
     }
 

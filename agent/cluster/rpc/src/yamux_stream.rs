@@ -18,6 +18,7 @@ use super::ByteStream;
 use super::connection::flush;
 use super::liveness::{Liveness, Observer, Watched};
 use super::outbox::WRITE_BYTES;
+use super::peer_clock::PeerClock;
 use super::wire::{LANES, PART_BYTES, lane_of};
 
 /// The messages of one lane that are sent at a time. One alone would fill only a window for each round trip; all at
@@ -27,6 +28,7 @@ const MESSAGES_PER_LANE: usize = 16;
 /// The state that the streams of a connection share.
 pub struct YamuxLink {
     pub(super) liveness: Liveness,
+    pub peer_clock: PeerClock,
     /// The bytes that streams have written and the socket has not taken. Headers make it a little too low.
     backlog: watch::Sender<usize>,
     lanes: [Semaphore; LANES],
@@ -38,6 +40,7 @@ impl Default for YamuxLink {
     fn default() -> Self {
         Self {
             liveness: Liveness::default(),
+            peer_clock: PeerClock::default(),
             backlog: watch::Sender::new(0),
             lanes: std::array::from_fn(|_| Semaphore::new(MESSAGES_PER_LANE)),
             turn: Mutex::default(),

@@ -3,6 +3,7 @@
 //!
 //! Each of these is reached through one module here, so that its limits are set once.
 
+pub mod arrival;
 pub mod atomic_file;
 pub mod bulk;
 pub mod clock;
@@ -12,7 +13,6 @@ pub mod exhaustion;
 pub mod http2;
 pub mod limits;
 pub mod output_tail;
-pub mod presence;
 pub mod reclaim;
 pub mod resolver;
 pub mod scope;

@@ -117,29 +117,6 @@ pub fn set_user_timeout(stream: &TcpStream, limit: Duration) -> io::Result<()> {
     if code == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
-/// The bytes in a TCP socket's send buffer, which the peer has not acknowledged.
-#[cfg(target_os = "linux")]
-pub fn unacknowledged_bytes(socket: &Socket) -> io::Result<usize> {
-    use nix::libc::{TIOCOUTQ, c_int, ioctl};
-    let mut bytes: c_int = 0;
-    // SAFETY: this request writes one `c_int`.
-    #[expect(unsafe_code, reason = "no library has this request")]
-    let code = unsafe { ioctl(socket.as_raw_fd(), TIOCOUTQ, &raw mut bytes) };
-    if code == 0 { usize::try_from(bytes).map_err(io::Error::other) } else { Err(io::Error::last_os_error()) }
-}
-
-/// The bytes in a TCP socket's send buffer, which the peer has not acknowledged.
-#[cfg(target_os = "macos")]
-pub fn unacknowledged_bytes(socket: &Socket) -> io::Result<usize> {
-    use nix::libc::{SO_NWRITE, SOL_SOCKET, c_int, getsockopt, socklen_t};
-    let mut bytes: c_int = 0;
-    let mut size = size_of::<c_int>() as socklen_t;
-    // SAFETY: `bytes` has `size` bytes, and both outlive the call.
-    #[expect(unsafe_code, reason = "no library has this option")]
-    let code = unsafe { getsockopt(socket.as_raw_fd(), SOL_SOCKET, SO_NWRITE, (&raw mut bytes).cast(), &raw mut size) };
-    if code == 0 { usize::try_from(bytes).map_err(io::Error::other) } else { Err(io::Error::last_os_error()) }
-}
-
 /// Waits until the peer has closed its sending side, without reading. Not for protocols that use urgent data.
 #[cfg(target_os = "linux")]
 pub fn read_closed(stream: &TcpStream) -> impl Future<Output = io::Result<Ready>> {

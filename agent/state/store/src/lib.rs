@@ -17,6 +17,7 @@ pub mod command;
 mod coordinates;
 mod digest;
 mod expansion;
+pub mod footprint;
 pub mod history;
 mod invariants;
 mod key_tree;

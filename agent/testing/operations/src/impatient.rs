@@ -1,6 +1,7 @@
-//! Programs that soon give a write up and write again at another client, and their judge.
+//! Programs that soon give a write up and write a newer value at another client, and their judge.
 //!
-//! Each attempt has a key of its own, so that no later write hides it: the indexes show which would have replaced which.
+//! A program writes one key until a write has failed and a later one has succeeded. That ends a *round*: the key is then
+//! left alone, so that no further write hides one that lands late.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -19,8 +20,12 @@ const PREFIX: &str = "attempts/";
 const PATIENCES: [Duration; 3] = [Duration::from_millis(300), Duration::from_secs(1), Duration::from_secs(3)];
 /// The pause after an answer.
 const PAUSE: Duration = Duration::from_secs(1);
-/// The time in which the agents must have stopped a write that was given up.
-const LATE_MAX: Duration = Duration::from_millis(500);
+/// The longest time for which agents hold a write.
+const HOLD_MAX: Duration = Duration::from_secs(30);
+/// The operator cannot replace a cluster within this time.
+const WITNESS_TIME_MAX: Duration = Duration::from_millis(300);
+
+type Client = (String, Arc<Host>);
 
 #[derive(Clone)]
 pub(crate) struct Impatient {
@@ -31,18 +36,33 @@ pub(crate) struct Impatient {
 
 #[derive(Default)]
 struct Record {
-    clients: Vec<(String, Arc<Host>)>,
-    attempts_total: usize,
-    /// By the number in their key.
-    attempts: BTreeMap<usize, Attempt>,
-    /// The periods in which a write that has left its host can outrun the news that it was given up.
-    holdups: Vec<Range<Duration>>,
+    clients: Vec<Client>,
+    /// The attempts of each finished round, by its key. Each has written its position.
+    rounds: BTreeMap<String, Vec<Attempt>>,
+    blind_spots: Vec<BlindSpot>,
 }
 
 struct Attempt {
     client: String,
     period: Range<Duration>,
-    is_acknowledged: bool,
+}
+
+/// A fault under which agents cannot tell the age of a write.
+struct BlindSpot {
+    /// A frozen agent has not read the requests of its programs. None: a fault of any link or clock.
+    frozen: Option<String>,
+    period: Range<Duration>,
+}
+
+impl BlindSpot {
+    fn hides(&self, attempt: &Attempt) -> bool {
+        let Range { start, end } = attempt.period;
+        let overlaps = |end| self.period.start <= end && start <= self.period.end;
+        match &self.frozen {
+            Some(host) => *host == attempt.client && overlaps(end),
+            None => overlaps(start + HOLD_MAX),
+        }
+    }
 }
 
 impl Impatient {
@@ -56,113 +76,132 @@ impl Impatient {
 
     /// Starts the program of a client's host. It runs until the simulation ends.
     pub(crate) fn start(&self, name: &str, host: &Arc<Host>) {
-        let mut client = (name.to_owned(), Arc::clone(host));
-        self.record().clients.push(client.clone());
+        let home = (name.to_owned(), Arc::clone(host));
+        self.record().clients.push(home.clone());
         let program = self.clone();
-        let home = client.clone();
         thread::spawn(move || {
-            for patience in PATIENCES.into_iter().cycle() {
-                let began = program.clock.now();
-                let is_acknowledged = program.write(&client, patience);
-                if program.clock.now() < began + patience {
-                    sleep(PAUSE);
-                }
-                client = if is_acknowledged { home.clone() } else { program.client_after(&client.0) };
+            for round in 0..=usize::MAX {
+                program.play_round(&home, format!("{PREFIX}{}/{round}", home.0));
+                sleep(PAUSE);
             }
         });
     }
 
-    fn write(&self, (client, host): &(String, Arc<Host>), patience: Duration) -> bool {
-        let number = {
-            let mut record = self.record();
-            record.attempts_total += 1;
-            record.attempts_total
-        };
-        let began = self.clock.now();
+    fn play_round(&self, home: &Client, key: String) {
+        let mut client = home.clone();
+        let mut attempts = Vec::new();
+        let mut has_failed = false;
+        for patience in PATIENCES.into_iter().cycle() {
+            let began = self.clock.now();
+            let is_acknowledged = self.put(&client.1, &key, attempts.len(), patience);
+            attempts.push(Attempt { client: client.0.clone(), period: began..self.clock.now() });
+            if is_acknowledged && has_failed {
+                break;
+            }
+            if self.clock.now() < began + patience {
+                sleep(PAUSE);
+            }
+            if !is_acknowledged {
+                has_failed = true;
+                client = self.client_after(&client.0);
+            }
+        }
+        // A state without the witness is one that the operator has chosen in place of that with the last write.
+        if self.put(&client.1, &witness_of(&key), 0, WITNESS_TIME_MAX) {
+            self.record().rounds.insert(key, attempts);
+        }
+    }
+
+    /// Returns whether the write was acknowledged. The number is in the flags, which a list shows without base64.
+    fn put(&self, host: &Host, key: &str, number: usize, patience: Duration) -> bool {
         let request = if self.is_behind_proxy { request_by_proxy } else { request_within };
-        let answer = request(host, &format!("PUT /v1/kv/{PREFIX}{number}"), "", patience);
-        let is_acknowledged = answer.is_ok_and(|answer| answer.status == 200);
-        let attempt = Attempt { client: client.clone(), period: began..self.clock.now(), is_acknowledged };
-        self.record().attempts.insert(number, attempt);
-        is_acknowledged
+        request(host, &format!("PUT /v1/kv/{key}?flags={number}"), "", patience).is_ok_and(|it| it.status == 200)
     }
 
     /// The next client of the same datacenter, or this one if it is alone.
-    fn client_after(&self, name: &str) -> (String, Arc<Host>) {
+    fn client_after(&self, name: &str) -> Client {
         let record = self.record();
         let neighbours = record.clients.iter().filter(|(other, _)| datacenter_of(other) == datacenter_of(name));
         neighbours.cycle().skip_while(|(other, _)| other != name).nth(1).expect("a known client").clone()
     }
 
-    /// Notes that a link or a host fails. A server that holds a write then cannot learn that it was given up.
-    pub(crate) fn note_cut(&self) {
-        let now = self.clock.now();
-        self.record().holdups.push(now..now);
+    /// Notes that an agent is frozen, until [`Self::note_healed`].
+    pub(crate) fn note_frozen(&self, host: &str) {
+        self.note(Some(host.to_owned()));
     }
 
-    /// Notes that a process is frozen, or that a link delays or loses packets, until [`Self::note_healed`].
-    pub(crate) fn note_slowed(&self) {
-        let now = self.clock.now();
-        self.record().holdups.push(now..Duration::MAX);
+    /// Notes that a link delays or loses packets, or that a wall clock is wrong, until [`Self::note_healed`].
+    pub(crate) fn note_inexact_time(&self) {
+        self.note(None);
+    }
+
+    fn note(&self, frozen: Option<String>) {
+        let period = self.clock.now()..Duration::MAX;
+        self.record().blind_spots.push(BlindSpot { frozen, period });
     }
 
     pub(crate) fn note_healed(&self) {
         let now = self.clock.now();
-        self.record().holdups.iter_mut().for_each(|holdup| holdup.end = holdup.end.min(now));
+        self.record().blind_spots.iter_mut().for_each(|spot| spot.period.end = spot.period.end.min(now));
     }
 
-    /// Judges the state of the datacenter of a server. Returns the number of late writes that a holdup excuses.
+    /// The number of rounds that can be judged.
+    pub(crate) fn rounds_total(&self) -> usize {
+        self.record().rounds.len()
+    }
+
+    /// Judges the state of the datacenter of a server. Returns the number of late writes that a blind spot excuses.
     pub(crate) fn judge(&self, server: &Host) -> Result<usize, Failure> {
         let entries = value(server, &format!("GET /v1/kv/{PREFIX}?recurse&consistent"), "").unwrap_or_default();
-        let parse = |entry: &serde_json::Value| {
-            Some((entry["CreateIndex"].as_u64()?, entry["Key"].as_str()?.strip_prefix(PREFIX)?.parse().ok()?))
-        };
-        let stored: BTreeMap<u64, usize> = entries.as_array().into_iter().flatten().filter_map(parse).collect();
-        self.record().judge(stored.into_values())
+        let parse =
+            |entry: &serde_json::Value| Some((entry["Key"].as_str()?.to_owned(), entry["Flags"].as_u64()? as usize));
+        self.record().judge(&entries.as_array().into_iter().flatten().filter_map(parse).collect())
     }
 }
 
+fn witness_of(key: &str) -> String {
+    format!("{key}/witness")
+}
+
 impl Record {
-    /// `stored` are the numbers of attempts, in the order in which they were applied.
-    fn judge(&self, stored: impl Iterator<Item = usize>) -> Result<usize, Failure> {
+    fn judge(&self, stored: &BTreeMap<String, usize>) -> Result<usize, Failure> {
         let mut excused = 0;
-        let mut newest_at = Duration::ZERO;
-        for Attempt { client, period, is_acknowledged } in stored.filter_map(|number| self.attempts.get(&number)) {
-            let deadline = period.end + LATE_MAX;
-            let is_held_up =
-                || self.holdups.iter().any(|holdup| holdup.start <= deadline && period.start <= holdup.end);
-            if *is_acknowledged {
-                newest_at = newest_at.max(period.start);
-            } else if newest_at > deadline && is_held_up() {
-                excused += 1;
-            } else if newest_at > deadline {
-                let given_up = format!("a write that was given up at {client} at {:.2?}", period.end);
-                let text = format!("{given_up} has applied after one that began at {newest_at:.2?}");
+        for (key, attempts) in self.rounds.iter().filter(|(key, _)| stored.contains_key(&witness_of(key))) {
+            let last = attempts.len() - 1;
+            let Some(&found) = stored.get(key) else {
+                return Err(Failure { kind: Kind::LostWrite, text: format!("{key} is missing") });
+            };
+            if found == last {
+                continue;
+            }
+            let Attempt { client, period } = &attempts[found];
+            if !self.blind_spots.iter().any(|spot| spot.hides(&attempts[found])) {
+                let later = attempts[last].period.start;
+                let text = format!("{key} has the write of {period:.2?} at {client}, and not that of {later:.2?}");
                 return Err(Failure { kind: Kind::LateWrite, text });
             }
+            excused += 1;
         }
         Ok(excused)
     }
 }
 
 #[test]
-fn a_write_that_was_given_up_applies_before_later_ones_unless_a_fault_has_caught_it_on_its_way() {
+fn a_key_ends_with_the_last_write_of_its_round_unless_the_age_of_another_was_unknown() {
     let seconds = |(start, end)| Duration::from_secs(start)..Duration::from_secs(end);
-    let judge = |stored: &[usize], holdups: &[(u64, u64)]| {
-        let attempt =
-            |period, is_acknowledged| Attempt { client: "c1".to_owned(), period: seconds(period), is_acknowledged };
-        let attempts = [attempt((2, 3), false), attempt((3, 4), true), attempt((5, 6), true)];
-        let record = Record {
-            attempts: attempts.into_iter().enumerate().collect(),
-            holdups: holdups.iter().copied().map(seconds).collect(),
-            ..Record::default()
-        };
-        record.judge(stored.iter().copied()).ok()
+    let judge = |found: usize, spot: Option<(Option<&str>, (u64, u64))>| {
+        let attempts = [(2, 3), (3, 4)].map(|period| Attempt { client: "c1".to_owned(), period: seconds(period) });
+        let spot =
+            spot.map(|(frozen, period)| BlindSpot { frozen: frozen.map(str::to_owned), period: seconds(period) });
+        let rounds = [("k".to_owned(), attempts.into())].into();
+        let record = Record { rounds, blind_spots: Vec::from_iter(spot), ..Record::default() };
+        record.judge(&[("k".to_owned(), found), (witness_of("k"), 0)].into()).ok()
     };
-    assert_eq!(judge(&[1, 2], &[]), Some(0));
-    assert_eq!(judge(&[1, 0, 2], &[]), Some(0));
-    assert_eq!(judge(&[1, 2, 0], &[]), None);
-    assert_eq!(judge(&[1, 2, 0], &[(1, 1), (4, 9)]), None);
-    assert_eq!(judge(&[1, 2, 0], &[(3, 3)]), Some(1));
-    assert_eq!(judge(&[1, 2, 0], &[(1, 5)]), Some(1));
+    assert_eq!(judge(1, None), Some(0));
+    assert_eq!(judge(0, None), None);
+    assert_eq!(judge(0, Some((Some("c1"), (1, 5)))), Some(1));
+    assert_eq!(judge(0, Some((Some("c1"), (4, 9)))), None);
+    assert_eq!(judge(0, Some((Some("s1"), (1, 5)))), None);
+    assert_eq!(judge(0, Some((None, (4, 9)))), Some(1));
+    assert_eq!(judge(0, Some((None, (0, 1)))), None);
 }

@@ -68,7 +68,7 @@ pub(crate) const VERBS: &[(&str, Action)] = &[
     ("hang-disk", Each(|run, host, _| run.change_disk(host, |disk| disk.hangs = true))),
     ("break-disk", Each(|run, host, _| run.change_disk(host, |disk| disk.is_broken = true))),
     ("fill-disk", Each(|run, host, _| run.change_disk(host, fill))),
-    ("skew", Each(|run, host, step| run.simulated(host).set_clock_error(step.number() as i64 * 1_000))),
+    ("skew", Each(|run, host, step| run.skew(host, step.number() as i64))),
     ("heal", Whole(|run, _| run.heal())),
     ("transfer", Each(|run, host, _| drop(run.site.value(host, "POST /v1/operator/raft/transfer-leader", "")))),
     ("wipe", Each(|run, host, _| run.wipe(host))),
@@ -120,7 +120,7 @@ pub(crate) struct Run {
     pub forfeits: BTreeMap<&'static str, Forfeits>,
     /// The acknowledged writes that are missing, with the exemption of each.
     pub excused: BTreeMap<Key, Exemption>,
-    /// The number of given-up writes of each datacenter that a fault has held up on their way.
+    /// The number of late writes of each datacenter whose age a fault has hidden.
     pub late_writes: BTreeMap<&'static str, usize>,
     /// Servers have new addresses, so that the operator has to finish with joins.
     pub needs_joins: bool,
@@ -331,14 +331,20 @@ impl Run {
 
     fn freeze(&mut self, host: &str) {
         self.out_of_reach.insert(host.to_owned());
-        self.impatient.note_slowed();
+        self.impatient.note_frozen(host);
         self.site.signal(host, Signal::STOP);
+    }
+
+    fn skew(&mut self, host: &str, seconds: i64) {
+        if is_server(host) {
+            self.impatient.note_inexact_time();
+        }
+        self.simulated(host).set_clock_error(seconds * 1_000);
     }
 
     fn cut_power(&mut self, host: &str) {
         self.programs.history().is_listed.remove(host);
         self.site.machine(host).is_stopping = true;
-        self.impatient.note_cut();
         self.simulated(host).power_off();
     }
 
@@ -362,10 +368,9 @@ impl Run {
             change(link);
             if *link != Link::default() {
                 self.out_of_reach.extend([from, to].map(str::to_owned));
-                self.impatient.note_cut();
             }
             if link.loss > 0.0 || !link.jitter.is_zero() {
-                self.impatient.note_slowed();
+                self.impatient.note_inexact_time();
             }
         });
     }

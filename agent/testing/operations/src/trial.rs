@@ -26,7 +26,8 @@ pub(crate) fn simulator() -> Simulator {
             run.site.machines.keys().for_each(|host| eprintln!("=== {host}\n{}", run.site.whole_log(host)));
         }
         let mut writes = BTreeMap::from([("acknowledged".to_owned(), run.programs.history().acknowledged.len())]);
-        writes.insert("given up, and excused as held up on their way".to_owned(), run.late_writes.values().sum());
+        writes.insert("that followed a failed one".to_owned(), run.impatient.rounds_total());
+        writes.insert("late, and excused as of unknown age".to_owned(), run.late_writes.values().sum());
         let restores = run.trees.restores();
         writes.insert("that restored a whole tree".to_owned(), restores.whole);
         writes.insert("that did not restore a tree, and said so".to_owned(), restores.failed);

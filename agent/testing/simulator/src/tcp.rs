@@ -156,10 +156,6 @@ impl Kernel {
         Ok(length)
     }
 
-    pub(crate) fn unacknowledged_bytes(&mut self, id: ObjectId) -> Result<c_int> {
-        Ok(self.connection(id)?.outgoing_bytes as c_int)
-    }
-
     pub(crate) fn shut_down(&mut self, id: ObjectId, ends_reads: bool, ends_writes: bool) -> Result<()> {
         let connection = self.connection(id)?;
         if connection.has_failed {

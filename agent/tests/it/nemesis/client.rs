@@ -302,7 +302,7 @@ impl<'a> Client<'a> {
             return false;
         };
         if let (Action::Write(value) | Action::Cas { value, .. }, Outcome::Unknown) = (action, outcome) {
-            self.notes.abandoned.push(Abandoned { key: key.to_owned(), value, waited: began..ended });
+            self.notes.abandoned.push(Abandoned { key: key.to_owned(), value, agent, waited: began..ended });
         }
         let ended = if outcome == Outcome::Unknown { u64::MAX } else { ended };
         if let (Outcome::Found(held), Ok(answer)) = (outcome, &answer) {
@@ -382,7 +382,9 @@ fn outcome(action: Action, answer: &Result<Answer, RequestError>) -> Option<Outc
 /// Whether an error text guarantees that nothing was written. Only its end is compared, since a forwarded error begins
 /// with `rpc error making call: `.
 fn is_refusal(text: &str) -> bool {
-    ["No cluster leader", "not the leader", "No known Consul servers"].iter().any(|reason| text.ends_with(reason))
+    let is_overtaken = text.contains("could replace a later one") && !text.contains("is unknown");
+    let reasons = ["No cluster leader", "not the leader", "No known Consul servers"];
+    is_overtaken || reasons.iter().any(|reason| text.ends_with(reason))
 }
 
 /// Returns value and `ModifyIndex` of the only key in the body.

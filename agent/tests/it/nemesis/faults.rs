@@ -90,11 +90,6 @@ pub(super) enum Fault {
 }
 
 impl Fault {
-    /// Whether a write that has left its host can arrive late, ahead of the news that it was given up.
-    pub(super) fn holds_up_bytes(self) -> bool {
-        matches!(self, Self::Pause(_) | Self::Delay { .. } | Self::Loss { .. })
-    }
-
     /// The name in the report.
     pub(super) fn name(self) -> &'static str {
         match self {

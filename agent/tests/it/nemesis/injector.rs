@@ -1,7 +1,6 @@
 //! Injects faults and ends them. Several may be active at once.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -13,6 +12,7 @@ use rustix::process::Signal;
 
 use super::client::{BURST, Workload};
 use super::faults::{Fault, ScheduledFault, Scope, Target};
+use super::late_writes::BlindSpot;
 use super::strangers::Stranger;
 use super::supervision::{SupervisedAgent, SupervisedCluster};
 use super::terms::Terms;
@@ -42,8 +42,8 @@ pub(super) struct Nemesis<'a> {
     pub(super) counts: BTreeMap<&'static str, usize>,
     /// A line with the time for each action, printed with an anomaly.
     pub(super) fault_log: Vec<String>,
-    /// The periods of the faults that hold up bytes, by their numbers.
-    pub(super) holdups: BTreeMap<usize, Range<u64>>,
+    /// By the numbers of their faults.
+    pub(super) blind_spots: BTreeMap<usize, BlindSpot>,
     workload: &'a Workload,
 }
 
@@ -67,7 +67,17 @@ impl<'a> Nemesis<'a> {
         let network_faults = BTreeMap::new();
         let counts = BTreeMap::new();
         let fault_log = Vec::new();
-        Self { cluster, terms, rng, network_faults, struck: 0, counts, fault_log, holdups: BTreeMap::new(), workload }
+        Self {
+            cluster,
+            terms,
+            rng,
+            network_faults,
+            struck: 0,
+            counts,
+            fault_log,
+            blind_spots: BTreeMap::new(),
+            workload,
+        }
     }
 
     /// Runs a round and returns after its last fault has ended.
@@ -107,8 +117,9 @@ impl<'a> Nemesis<'a> {
         *self.counts.entry(fault.name()).or_default() += 1;
         self.note(&format!("{number} begins: {fault}, server {target}"));
         let server = &self.cluster.servers()[target];
-        if fault.holds_up_bytes() {
-            self.holdups.insert(number, self.workload.micros()..u64::MAX);
+        if matches!(fault, Fault::Pause(_) | Fault::Delay { .. } | Fault::Loss { .. }) {
+            let paused = matches!(fault, Fault::Pause(_)).then_some(target);
+            self.blind_spots.insert(number, BlindSpot { paused, period: self.workload.micros()..u64::MAX });
         }
         let mut refused = false;
         let mut stranger = None;
@@ -219,8 +230,8 @@ impl<'a> Nemesis<'a> {
                 self.apply_network_faults();
             }
         }
-        if let Some(holdup) = self.holdups.get_mut(&strike.number) {
-            holdup.end = self.workload.micros();
+        if let Some(spot) = self.blind_spots.get_mut(&strike.number) {
+            spot.period.end = self.workload.micros();
         }
         self.note(&format!("{} is over", strike.number));
     }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::ops::Range;
 use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -80,7 +79,7 @@ struct ThreadResults {
     locks: Vec<LockResults>,
     faults: BTreeMap<&'static str, usize>,
     fault_log: Vec<String>,
-    holdups: Vec<Range<u64>>,
+    blind_spots: Vec<late_writes::BlindSpot>,
     counts: Counts,
     /// Whether a trial has failed. The run then ends, since the cluster may be beyond repair.
     has_failed_trial: bool,
@@ -120,7 +119,9 @@ pub(super) fn run(plan: &Plan) -> Report {
     }
     if reads == Reads::Consistent {
         let abandoned = results.notes.iter().flat_map(|notes| &notes.abandoned);
-        results.others.extend(abandoned.filter_map(|write| late_writes::anomaly(write, &history, &results.holdups)));
+        results
+            .others
+            .extend(abandoned.filter_map(|write| late_writes::anomaly(write, &history, &results.blind_spots)));
     }
     let terms = seen.terms.into_inner().unwrap_or_else(PoisonError::into_inner);
     results.others.extend(terms.anomalies());
@@ -237,7 +238,7 @@ fn run_faults(
     results.counts.longest_wait = judge.longest_wait;
     results.faults = nemesis.counts;
     results.fault_log = nemesis.fault_log;
-    results.holdups = nemesis.holdups.into_values().collect();
+    results.blind_spots = nemesis.blind_spots.into_values().collect();
 }
 
 /// Returns a fault that isolates a follower, which then answers `?stale` reads with old values.

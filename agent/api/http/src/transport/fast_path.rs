@@ -10,7 +10,7 @@ use std::mem::MaybeUninit;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use agent_runtime::{presence, sockets};
+use agent_runtime::arrival;
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::Method;
@@ -18,7 +18,6 @@ use axum::http::header::{HOST, HeaderName, HeaderValue};
 use axum::response::Response;
 use futures_util::FutureExt;
 use httparse::Status;
-use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep, sleep};
 
 use super::browser_headers::is_browser;
@@ -43,7 +42,6 @@ const UNSUPPORTED_HEADERS: &[&str] = &["expect", "te", "transfer-encoding", "upg
 /// Serves requests until the connection ends. Returns the bytes read so far when a request needs hyper.
 pub(super) async fn serve(
     wire: &mut Wire,
-    stream: &TcpStream,
     client: &Client,
     listener: &Listener<impl Service>,
 ) -> io::Result<Option<Vec<u8>>> {
@@ -62,7 +60,7 @@ pub(super) async fn serve(
         // The future is boxed, so that idle connections take no memory for it.
         let mut response = listener.service.respond_fast(route, client.origin(), *request, shared_watch).boxed();
         if client.has_request(RequestKind::Write) {
-            response = presence::serve(response, sockets::read_closed(stream)).boxed();
+            response = arrival::of_caller(response).boxed();
         }
         let outcome = outcome(response.as_mut(), coalesced.as_ref()).await;
         drop(response);

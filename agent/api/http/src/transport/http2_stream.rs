@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use agent_runtime::arrival;
 use agent_runtime::http2::Accepted;
-use agent_runtime::presence;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::http::header::{CONTENT_LENGTH, DATE, EXPECT, HOST, HeaderValue};
 use axum::http::{Method, Request, StatusCode};
@@ -64,8 +64,9 @@ impl Stream {
         let answered = if method.is_safe() {
             unless_cancelled(response, &reply).await
         } else {
+            let response = arrival::of_caller(response);
             let Some(_permit) = unless_cancelled(writes.acquire(), &reply).await else { return };
-            Some(presence::serve(response, poll_fn(|cx| reply.lock().poll_reset(cx))).await)
+            Some(response.await)
         };
         let Some((response, rest)) = answered else { return };
         send(response, &method, &reply).await;

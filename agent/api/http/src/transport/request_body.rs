@@ -3,10 +3,9 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
-use agent_runtime::presence;
 use axum::BoxError;
 use axum::body::Bytes;
 use axum::http::Request;
@@ -101,9 +100,7 @@ impl<B: Body<Data = Bytes> + Send + Unpin> Body for RequestBody<B> {
     fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
         let mut shared = self.lock();
         shared.is_withheld = false;
-        let frame = ready!(Pin::new(&mut shared.body).poll_frame(cx));
-        presence::note_progress();
-        Poll::Ready(frame)
+        Pin::new(&mut shared.body).poll_frame(cx)
     }
 
     fn is_end_stream(&self) -> bool {

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use agent_runtime::conditions::{self, EXPLAINED, REFUSAL_TIME};
 use agent_runtime::tasks::Tasks;
-use agent_runtime::{clock, presence, sockets};
+use agent_runtime::{arrival, clock, sockets};
 use axum::http::header::{CONNECTION, HeaderValue};
 use axum::response::Response;
 use futures_util::FutureExt;
@@ -241,7 +241,7 @@ async fn serve_fast_path(
     // The select is biased so that a write request that arrives together with the end of its connection is still read.
     let result = tokio::select! {
         biased;
-        result = fast_path::serve(wire, stream, client, listener) => result,
+        result = fast_path::serve(wire, client, listener) => result,
         () = abandoned(stream, client, listener) => return None,
         () = shutdown_timeout(&client.stop) => return None,
     };
@@ -256,8 +256,8 @@ async fn shutdown_timeout(stop: &CancellationToken) {
     tokio::time::sleep(SHUTDOWN_TIMEOUT).await;
 }
 
-/// Returns when the client is gone and its current request may be dropped. It never returns during a write, which
-/// ends by itself: it goes at once, or not at all.
+/// Returns when the client is gone and its current request may be dropped. It never returns during a write, whose
+/// client may only have half-closed, and which keeps its permits to its end.
 async fn abandoned(stream: &TcpStream, client: &Client, listener: &Listener<impl Service>) {
     client_gone(stream, client, listener).await;
     if client.has_request(RequestKind::Write) {
@@ -304,7 +304,7 @@ async fn serve_with_hyper<S: AsyncRead + AsyncWrite + Unpin>(
         let version = request.version();
         let mut response = respond(request, client, &listener.service, &has_unread_body).boxed();
         if client.has_request(RequestKind::Write) {
-            response = presence::serve(response, sockets::read_closed(stream)).boxed();
+            response = arrival::of_caller(response).boxed();
         }
         response.inspect(move |response| last_body.begin(version, response)).map(Ok::<_, Infallible>)
     });

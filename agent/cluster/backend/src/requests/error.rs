@@ -200,12 +200,6 @@ impl From<CasError> for Error {
     }
 }
 
-impl From<agent_runtime::presence::CallerGone> for Error {
-    fn from(gone: agent_runtime::presence::CallerGone) -> Self {
-        Self::Refused(gone.to_string())
-    }
-}
-
 impl From<agent_runtime::turns::Stalled> for Error {
     fn from(_: agent_runtime::turns::Stalled) -> Self {
         crate::requests::Throttled::Elsewhere.into()

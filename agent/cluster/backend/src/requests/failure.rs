@@ -58,7 +58,6 @@ pub(crate) fn classify_rpc_error(error: CallError) -> AttemptError {
         CallError::NeverSent { reason: Unsent::TooLarge(_), .. } | CallError::AnswerTooLarge { .. } => {
             AttemptError::Permanent(reported)
         }
-        CallError::NeverSent { reason: Unsent::Abandoned(gone), .. } => AttemptError::refused(gone),
         CallError::NeverSent { .. } => AttemptError::NotApplied(reported),
         CallError::Closed(_) | CallError::TimedOut(_) => AttemptError::MaybeApplied(reported),
         CallError::Refused { refusal, .. } => match refusal.code {

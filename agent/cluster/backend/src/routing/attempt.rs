@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use agent_runtime::clock;
+use agent_runtime::{arrival, clock};
 use futures_util::FutureExt;
 use shared_time::Moment;
 use tokio::sync::SemaphorePermit;
@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use crate::acl::identity::Resolved;
 use crate::requests::{AttemptError, Consistency, Error, RequestKind};
 use crate::routing::exchange::{Attempting, Exchange};
-use crate::routing::execute::{Admitted, unless_gone};
+use crate::routing::execute::Admitted;
 use crate::routing::route::{self, Destination, Origin, Route};
 use crate::routing::router::Router;
 use crate::routing::server_pool::response_unless_lost;
@@ -55,13 +55,12 @@ impl Admitted<'_> {
         let reads_replica = is_confirmed || (self.kind == STALE_READ && matches!(route, Route::Local));
         let watches_staleness = reads_replica && exchange.wait().is_some();
 
+        if self.would_be_held_for_consul() {
+            return Err(router.count_failure(self.attempts.last_error()));
+        }
         if self.is_in_outage(&route) {
             let time_left = self.deadlines.hold_until.since(clock::now());
-            let _ =
-                unless_gone(self.caller.as_ref(), timeout(time_left, router.servers().outage().wait())).boxed().await;
-        }
-        if !matches!(route, Route::Fail(_)) {
-            self.check_caller()?;
+            let _ = timeout(time_left, router.servers().outage().wait()).boxed().await;
         }
         let is_sent = !is_confirmed && matches!(route, Route::ToLeader(_) | Route::ToServer(_) | Route::ToAnyServer);
         let _slot = match exchange.wait() {
@@ -73,8 +72,7 @@ impl Admitted<'_> {
             _ if router.may_reach_other_cluster(&route, self.kind) => Err(AttemptError::NotApplied(Error::NoLeader)),
             Route::Fail(error) => return Err(router.count_failure(error)),
             Route::Wait(_) | Route::WaitForState(_) => {
-                let rerouted = router.until_rerouted(route, staleness, self.deadlines.hold_until).boxed();
-                let _ = unless_gone(self.caller.as_ref(), rerouted).await;
+                router.until_rerouted(route, staleness, self.deadlines.hold_until).boxed().await;
                 return Ok(Ending::Rerouted);
             }
             Route::Local => self.execute_here(exchange, staleness).await,
@@ -91,6 +89,15 @@ impl Admitted<'_> {
             Err(failure @ AttemptError::NotApplied(_)) if watches_staleness => Ending::Interrupted(failure),
             Err(failure) => Ending::Failed(failure),
         })
+    }
+
+    /// Whether a caller's write has found all of Consul's servers unreachable. They would apply it however late it is,
+    /// so it fails now, as at Consul's client.
+    fn would_be_held_for_consul(&self) -> bool {
+        let servers = self.router.servers();
+        let unanswered = self.attempts.unanswered;
+        let is_unanswered_write = self.kind == RequestKind::Write && unanswered > 0 && arrival::current().is_some();
+        is_unanswered_write && self.attempts.is_retry_safe() && unanswered >= servers.count() && servers.asks_consul()
     }
 
     /// Whether this client's request has got no answer, and either it or another one has tried every server.
@@ -140,7 +147,7 @@ impl Admitted<'_> {
     async fn write_permit(&self, route: &Route) -> Result<Option<SemaphorePermit<'_>>, Error> {
         match (route, self.router.local()) {
             (Route::Local | Route::ToLeader(_), Some(server)) if self.needs_write_permit => {
-                unless_gone(self.caller.as_ref(), server.write_permit(self.write_deadline())).await?.map(Some)
+                server.write_permit(self.write_deadline()).await.map(Some)
             }
             _ => Ok(None),
         }

@@ -3,7 +3,6 @@
 //! Rarely used futures are boxed, here and in `attempt`, so that a blocking query takes no memory for them.
 
 use agent_runtime::clock;
-use agent_runtime::presence::{self, CallerGone, Presence};
 use futures_util::FutureExt;
 use shared_time::Moment;
 use tokio::time::timeout;
@@ -28,9 +27,6 @@ pub(super) struct Admitted<'a> {
     pub(super) resolved: Resolved,
     pub(super) deadlines: Deadlines,
     pub(super) attempts: Attempts,
-    /// Set for a write that is not the agent's own.
-    pub(super) caller: Option<Presence>,
-    is_first_attempt: bool,
 }
 
 impl Router {
@@ -50,7 +46,6 @@ impl Router {
                 Ending::Interrupted(failure) => request.begin_again(&failure, exchange).boxed().await,
                 Ending::Failed(failure) => request.record_failure(failure, exchange).boxed().await,
             }
-            request.is_first_attempt = false;
             request.attempts.is_time_up = clock::now() >= request.deadlines.hold_until;
         }
         request.check_token_again(exchange).await
@@ -60,7 +55,6 @@ impl Router {
     /// limits, and starts the deadlines.
     async fn admit(&self, origin: Origin, exchange: &mut dyn Exchange) -> Result<Admitted<'_>, Error> {
         let kind = exchange.kind();
-        let caller = if kind == RequestKind::Write { presence::current() } else { None };
         let is_limited = !self.is_agent() && exchange.is_limited();
         if is_limited && self.serves_own_port && self.is_server() {
             self.servers().count_request()?;
@@ -72,7 +66,7 @@ impl Router {
         let asks_primary = remote.is_none() && self.is_secondary() && !self.is_agent() && !exchange.is_public();
         let resolved = if asks_primary { self.resolve_at_primary().boxed().await? } else { Resolved::default() };
         if remote.is_none() {
-            self.apply_limits(kind, is_limited, caller.as_ref()).await?;
+            self.apply_limits(kind, is_limited).await?;
         }
         let probe_wait = || self.older_state_wait();
         let deadlines = Deadlines::new(clock::now(), &self.options, exchange.wait(), probe_wait, remote.is_some());
@@ -85,13 +79,11 @@ impl Router {
             resolved,
             deadlines,
             attempts: Attempts::default(),
-            caller,
-            is_first_attempt: true,
         })
     }
 
     /// A server applies its rate limits; a client counts the request, and waits until it knows a server.
-    async fn apply_limits(&self, kind: RequestKind, is_limited: bool, caller: Option<&Presence>) -> Result<(), Error> {
+    async fn apply_limits(&self, kind: RequestKind, is_limited: bool) -> Result<(), Error> {
         if !self.is_server() {
             self.servers().count_rpc();
         }
@@ -99,7 +91,7 @@ impl Router {
             Some(server) if is_limited => {
                 server.limiter.take(kind == RequestKind::Write, clock::now, || self.is_leader())?
             }
-            None if self.servers().count() == 0 => unless_gone(caller, self.servers().first_known()).boxed().await?,
+            None if self.servers().count() == 0 => self.servers().first_known().boxed().await,
             _ => {}
         }
         Ok(())
@@ -110,15 +102,6 @@ impl Admitted<'_> {
     /// The end of a write's time, which is as long as Consul lets it wait for the log.
     pub(super) fn write_deadline(&self) -> Moment {
         self.deadlines.start() + self.router.servers().write_time_max(&self.router.options)
-    }
-
-    /// Fails if the caller of a write is gone, unless this is the first attempt and nothing has held it back.
-    pub(super) fn check_caller(&self) -> Result<(), Error> {
-        match &self.caller {
-            Some(caller) if caller.is_gone() && !self.is_first_attempt => Err(self.attempts.last_error()),
-            Some(caller) if caller.is_past_cutoff() => Err(CallerGone.into()),
-            _ => Ok(()),
-        }
     }
 
     /// Makes an attempt at a write that may have been applied, within the rest of its time.
@@ -163,16 +146,6 @@ impl Admitted<'_> {
             self.router.resolve_at_primary().boxed().await?;
         }
         Ok(())
-    }
-}
-
-/// Waits, but only for a caller that is still there.
-pub(super) async fn unless_gone<T>(caller: Option<&Presence>, wait: impl Future<Output = T>) -> Result<T, CallerGone> {
-    let Some(caller) = caller else { return Ok(wait.await) };
-    tokio::select! {
-        biased;
-        output = wait => Ok(output),
-        _ = caller.until_gone() => Err(CallerGone),
     }
 }
 

@@ -98,7 +98,12 @@ impl Attempts {
         RETRY_PAUSE * factor as u32
     }
 
-    /// The error of a write that gets no further attempt. Without a failure, it has waited for a leader.
+    /// Whether the last attempt has failed before it could have an effect.
+    pub(super) fn is_retry_safe(&self) -> bool {
+        matches!(self.last, Some(AttemptError::NotApplied(_)))
+    }
+
+    /// The error of a write that gets no further attempt.
     pub(super) fn last_error(&self) -> Error {
         self.last.as_ref().map_or(Error::NoLeader, |last| last.error().clone())
     }

@@ -178,7 +178,7 @@ impl LocalServer {
             }
             // Never appended, so a retry cannot apply it twice.
             Ok(Err(WriteError::NotLeader)) => Err(AttemptError::NotApplied(Error::NotLeader)),
-            Ok(Err(WriteError::Abandoned(gone))) => Err(AttemptError::refused(gone)),
+            Ok(Err(late @ WriteError::Overtaken)) => Err(AttemptError::refused(late)),
             Ok(Err(WriteError::NoSpace(reason))) => Err(AttemptError::Permanent(Error::Refused(reason))),
             Ok(Err(WriteError::Unknown(reason))) => Err(AttemptError::MaybeApplied(Error::OutcomeUnknown(reason))),
             Err(_) => {

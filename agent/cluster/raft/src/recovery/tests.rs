@@ -148,7 +148,7 @@ async fn three_with_a_tail(dir: &Path, terms: &[u64], committed: u64) {
     let membership = Membership::from(BTreeMap::from([place(OWN), place(OTHER), place(9)]));
     let command = |at: usize, term: u64| {
         let value = if term == 3 { "x".to_owned() } else { format!("of {term}") };
-        Proposal { at: WallTime::from_micros(5), command: set(&format!("key/{at}"), &value).into() }
+        Proposal { at: WallTime::from_micros(5), waited_ms: None, command: set(&format!("key/{at}"), &value).into() }
     };
     let mut entries = vec![Entry { log_id: LogId::new_term_index(0, 0), payload: Payload::Membership(membership) }];
     entries.extend(terms.iter().enumerate().map(|(at, term)| Entry {

@@ -49,22 +49,29 @@ fn decode<T: DeserializeOwned>(what: &'static str, legacy: Legacy, encoded: Enco
 #[derive(Serialize)]
 struct ProposalRef<'a> {
     at_micros: i64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    waited_ms: Option<u32>,
     command: &'a EncodedCommand,
 }
 
 #[derive(Deserialize)]
 struct ProposalRecord {
     at_micros: i64,
+    #[serde(default)]
+    waited_ms: Option<u32>,
     command: EncodedCommand,
 }
 
 pub(crate) fn write_proposal(proposal: &Proposal, into: Vec<u8>) -> Vec<u8> {
-    encode(&ProposalRef { at_micros: proposal.at.micros(), command: &proposal.command }, into)
+    encode(
+        &ProposalRef { at_micros: proposal.at.micros(), waited_ms: proposal.waited_ms, command: &proposal.command },
+        into,
+    )
 }
 
 pub(crate) fn read_proposal(encoded: Encoded<'_>) -> Result<Proposal, DecodeError> {
     let record: ProposalRecord = decode("a command", Legacy::Proposal, encoded)?;
-    Ok(Proposal { at: WallTime::from_micros(record.at_micros), command: record.command })
+    Ok(Proposal { at: WallTime::from_micros(record.at_micros), waited_ms: record.waited_ms, command: record.command })
 }
 
 /// Reads only the time of a command; 0 if the record is damaged, which [`read_proposal`] reports.

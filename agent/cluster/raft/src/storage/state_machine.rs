@@ -26,9 +26,10 @@ use super::record::SnapshotMetadata;
 use super::snapshot::{SnapshotFile, Snapshots};
 use crate::OnApplied;
 use crate::lag::LagMeter;
+use crate::late_writes::{self, LateWrites};
 use crate::recovery::lineage::Lineage;
 use crate::replica_check::checkpoints::ViewRequest;
-use crate::types::{Config, LogId, SnapshotMeta, Stamp, StoredMembership, consul_index, consul_index_of};
+use crate::types::{Config, LogId, Proposal, SnapshotMeta, Stamp, StoredMembership, consul_index, consul_index_of};
 
 /// The pause between two attempts to write to a full disk.
 const SPACE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -47,6 +48,7 @@ pub(crate) struct PublishedStore {
     pub(crate) lag: LagMeter,
     /// Follows each entry as it is applied, so it may be ahead of `store`.
     lineage: Mutex<Lineage>,
+    pub(crate) late_writes: LateWrites,
 }
 
 impl PublishedStore {
@@ -101,6 +103,8 @@ pub(crate) struct StateMachine {
     apply_time: Histogram,
     batch_entries: Gauge,
     view_request: Option<ViewRequest>,
+    /// The commands of the current batch.
+    batch: Vec<late_writes::Applied>,
 }
 
 impl StateMachine {
@@ -116,7 +120,24 @@ impl StateMachine {
             apply_time: histogram!("consul.raft.fsm.apply"),
             batch_entries: gauge!("consul.raft.commitNumLogs"),
             view_request: None,
+            batch: Vec::new(),
         }
+    }
+
+    fn apply_command(&mut self, id: LogId, Proposal { at, waited_ms, command }: Proposal) -> (Outcome, Changes) {
+        // Concurrent writes may be appended in another order than that in which they got their times.
+        self.at = self.at.max(at);
+        let command = command.into_command();
+        let mut written = if waited_ms.is_some() { self.store.footprint(&command) } else { Vec::new() };
+        let is_blind = command.is_blind();
+        let weight = self.store.weight_of_command(&command);
+        let (outcome, changes) = bulk::run_now(weight, || self.store.apply(consul_index(id.index), self.at, command));
+        if !outcome.has_written() {
+            written.clear();
+        }
+        let waited = Duration::from_millis(waited_ms.unwrap_or(0).into());
+        self.batch.push(late_writes::Applied { term: id.leader_id.term, at, waited, written, is_blind });
+        (outcome, changes)
     }
 
     fn publish(&self, changes: Option<&Changes>) {
@@ -237,13 +258,8 @@ impl RaftStateMachine<Config> for StateMachine {
                     Outcome::Done
                 }
                 EntryPayload::Normal(proposal) => {
-                    // Concurrent writes may be appended in another order than that in which they got their times.
-                    self.at = self.at.max(proposal.at);
                     self.published.lineage.lock().follow(&self.store, entry.log_id, &proposal);
-                    let index = consul_index(entry.log_id.index);
-                    let command = proposal.command.into_command();
-                    let weight = self.store.weight_of_command(&command);
-                    let (outcome, changes) = bulk::run_now(weight, || self.store.apply(index, self.at, command));
+                    let (outcome, changes) = self.apply_command(entry.log_id, proposal);
                     match &mut all_changes {
                         Some(all) => all.merge(changes),
                         None => all_changes = Some(changes),
@@ -259,6 +275,7 @@ impl RaftStateMachine<Config> for StateMachine {
             }
         }
         self.publish(all_changes.as_ref());
+        self.published.late_writes.record(self.batch.drain(..), self.last_applied);
         for (responder, outcome) in answers {
             responder.send(outcome);
         }
@@ -293,6 +310,7 @@ impl RaftStateMachine<Config> for StateMachine {
         *self.published.lineage.lock() = body.meta.lineage.clone();
         self.answer_view_request();
         self.publish(Some(&Changes::everything()));
+        self.published.late_writes.record_snapshot(self.at, self.last_applied);
         tracing::info!(target: "agent.server.raft", "installed the snapshot");
         Ok(())
     }

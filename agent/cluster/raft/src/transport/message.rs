@@ -144,7 +144,12 @@ struct EntryRecord {
 #[derive(Debug, Serialize, Deserialize)]
 enum PayloadRecord {
     Blank,
-    Command { at_micros: i64, command: EncodedCommand },
+    Command {
+        at_micros: i64,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        waited_ms: Option<u32>,
+        command: EncodedCommand,
+    },
     Membership(MembershipRecord),
 }
 
@@ -152,7 +157,9 @@ impl From<Entry> for EntryRecord {
     fn from(entry: Entry) -> Self {
         let payload = match entry.payload {
             Payload::Blank => PayloadRecord::Blank,
-            Payload::Normal(Proposal { at, command }) => PayloadRecord::Command { at_micros: at.micros(), command },
+            Payload::Normal(Proposal { at, waited_ms, command }) => {
+                PayloadRecord::Command { at_micros: at.micros(), waited_ms, command }
+            }
             Payload::Membership(membership) => PayloadRecord::Membership((&membership).into()),
         };
         Self { at: entry.log_id.into(), payload }
@@ -163,8 +170,8 @@ impl EntryRecord {
     fn into_entry(self) -> Result<Entry, DecodeError> {
         let payload = match self.payload {
             PayloadRecord::Blank => Payload::Blank,
-            PayloadRecord::Command { at_micros, command } => {
-                Payload::Normal(Proposal { at: WallTime::from_micros(at_micros), command })
+            PayloadRecord::Command { at_micros, waited_ms, command } => {
+                Payload::Normal(Proposal { at: WallTime::from_micros(at_micros), waited_ms, command })
             }
             PayloadRecord::Membership(membership) => Payload::Membership(membership.try_into()?),
         };
@@ -424,7 +431,8 @@ mod tests {
         let (vote, voted) = golden_vote();
         let record = || {
             let command = Command::Kv(KvCommand::Delete { key: "k".to_owned() }).into();
-            let payloads = [Payload::Blank, Payload::Normal(Proposal { at: WallTime::from_micros(2), command })];
+            let payloads =
+                [Payload::Blank, Payload::Normal(Proposal { at: WallTime::from_micros(2), waited_ms: None, command })];
             let entries = payloads.map(|payload| Entry { log_id: at(4, 7), payload }).into();
             let append = AppendEntriesRequest::<Config> { vote, prev_log_id: None, leader_commit: None, entries };
             let stamps = vec![Stamp { id: at(4, 7), at: WallTime::from_micros(1) }.into()];

@@ -76,7 +76,7 @@ fn first_entry() -> Entry {
 
 fn second_entry(at_micros: i64) -> Entry {
     let command = set("key", "value").into();
-    let proposal = Proposal { at: WallTime::from_micros(at_micros), command };
+    let proposal = Proposal { at: WallTime::from_micros(at_micros), waited_ms: None, command };
     Entry { log_id: LogId::new_term_index(1, 1), payload: Payload::Normal(proposal) }
 }
 

@@ -12,7 +12,7 @@ use std::slice;
 
 use libc::{
     EINVAL, EIO, F_DUPFD, F_DUPFD_CLOEXEC, F_GETFD, F_GETFL, F_SETFD, F_SETFL, FIONBIO, O_APPEND, O_CREAT, O_NONBLOCK,
-    O_RDWR, SEEK_CUR, SEEK_END, TIOCOUTQ, c_char, c_int, c_ulong, c_void, iovec, mode_t, off_t, off64_t,
+    O_RDWR, SEEK_CUR, SEEK_END, c_char, c_int, c_ulong, c_void, iovec, mode_t, off_t, off64_t,
 };
 
 use super::is_virtual;
@@ -222,10 +222,6 @@ replace! {
     fn ioctl(fd: c_int, request: c_ulong, argument: *mut c_int) -> c_int where (is_virtual(fd)) {
         match request {
             FIONBIO => set_nonblocking(fd, *argument != 0),
-            TIOCOUTQ => {
-                *argument = kernel::with(|kernel| kernel.unacknowledged_bytes(kernel.object_id(fd)?))?;
-                Ok(0)
-            }
             other => panic!("the request {other} of ioctl is not simulated"),
         }
     }

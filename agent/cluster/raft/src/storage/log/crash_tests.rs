@@ -34,7 +34,7 @@ fn open_with(disk: &Arc<CrashDisk>, on_failure: impl Fn(&str) + Send + Sync + 's
 fn entry(term: u64, index: u64, bytes: usize) -> Entry {
     let command =
         Command::Kv(KvCommand::Set { key: format!("{term}/{index}"), value: vec![7; bytes].into(), flags: 0 });
-    let proposal = Proposal { at: WallTime::from_micros(1), command: command.into() };
+    let proposal = Proposal { at: WallTime::from_micros(1), waited_ms: None, command: command.into() };
     Entry { log_id: LogId::new_term_index(term, index), payload: Payload::Normal(proposal) }
 }
 

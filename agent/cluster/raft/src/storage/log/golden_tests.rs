@@ -84,7 +84,7 @@ fn membership() -> Membership {
 
 fn proposal() -> Proposal {
     let command = Command::Kv(KvCommand::Set { key: "k".to_owned(), value: b"v"[..].into(), flags: 42 });
-    Proposal { at: WallTime::from_micros(1_700_000_000_000_001), command: command.into() }
+    Proposal { at: WallTime::from_micros(1_700_000_000_000_001), waited_ms: None, command: command.into() }
 }
 
 fn carried() -> CarriedState {

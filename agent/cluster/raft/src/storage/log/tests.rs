@@ -32,7 +32,7 @@ pub(super) fn set(term: u64, index: u64, bytes: usize) -> Entry {
     let command = Command::Kv(KvCommand::Set { key: format!("key/{index}"), value: value.into(), flags: index });
     Entry {
         log_id: id(term, index),
-        payload: Payload::Normal(Proposal { at: WallTime::from_micros(7), command: command.into() }),
+        payload: Payload::Normal(Proposal { at: WallTime::from_micros(7), waited_ms: None, command: command.into() }),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Writes whose caller has gone: they apply at once or never.
+//! A write that has waited never replaces a later one, whether or not the agent can tell that its caller has gone.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
@@ -19,7 +19,6 @@ const OTHER_CLIENT: usize = 4;
 const REMOTE: usize = 5;
 /// Enough for an election, and for a retransmission or repetition after it.
 const AFTERMATH: Duration = Duration::from_secs(8);
-/// Longer than a half-close takes.
 const PATIENCE: Duration = Duration::from_millis(400);
 
 /// Three servers and two clients of `fra`, and a server of `sin`, each on a host of its own.
@@ -37,12 +36,17 @@ enum Caller {
     FastPath,
     Hyper,
     Http2Reset,
-    HalfClose,
+    /// The connection stays open, as that of a proxy does.
+    Hidden,
 }
 
 impl Site {
     fn form() -> Self {
         let lan = Lan::new(REMOTE + 1);
+        // No two wall clocks agree.
+        for (host, minutes) in lan.hosts.iter().zip([0, 2, 4, 9, -9, 6]) {
+            host.machine().set_clock_error(minutes * 60_000);
+        }
         let cluster = Cluster::launch_on_with(&Lan { hosts: lan.hosts[..CLIENT].to_vec() }, &["-datacenter=fra"]);
         SERVERS.into_iter().for_each(|at| cluster.wait_for_voters(at, SERVERS.len()));
         let dirs: Vec<_> = (CLIENT..=REMOTE).map(|_| scratch()).collect();
@@ -87,43 +91,69 @@ impl Site {
         eventually("a read", read, |answer| answer.status != 500)
     }
 
-    /// Sends a write for `fra`, and leaves. Returns the connection if it is only half-closed.
+    fn send(&self, at: usize, path: &str, rest: &str) -> TcpStream {
+        let mut stream = self.lan.hosts[at].within(|| TcpStream::connect(self.agent(at).http())).unwrap();
+        stream.write_all(format!("PUT {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{rest}").as_bytes()).unwrap();
+        stream
+    }
+
+    /// Sends a write for `fra`, without waiting for its response.
+    fn begin_put(&self, at: usize, key: &str, value: &str) -> TcpStream {
+        self.send(at, &format!("/v1/kv/{key}?dc=fra"), &format!("Content-Length: {}\r\n\r\n{value}", value.len()))
+    }
+
+    /// Writes `old`, and gives up. Returns the connection if it stays open.
     fn abandon(&self, at: usize, caller: Caller, key: &str) -> Option<TcpStream> {
         let host = &self.lan.hosts[at];
         let path = format!("/v1/kv/{key}?dc=fra");
-        let body = match caller {
+        let stream = match caller {
             Caller::Http2Reset => return host.within(|| reset_stream(&host.address, &path)),
-            Caller::Hyper => "Transfer-Encoding: chunked\r\n\r\n3\r\nold\r\n0\r\n\r\n",
-            Caller::FastPath | Caller::HalfClose => "Content-Length: 3\r\n\r\nold",
+            Caller::Hyper => self.send(at, &path, "Transfer-Encoding: chunked\r\n\r\n3\r\nold\r\n0\r\n\r\n"),
+            Caller::FastPath | Caller::Hidden => self.begin_put(at, key, "old"),
         };
-        let mut stream = host.within(|| TcpStream::connect(self.agent(at).http())).unwrap();
-        stream.write_all(format!("PUT {path} HTTP/1.1\r\nHost: x\r\n{body}").as_bytes()).unwrap();
-        if matches!(caller, Caller::HalfClose) {
-            stream.shutdown(Shutdown::Write).unwrap();
-            return Some(stream);
-        }
         sleep(PATIENCE);
-        None
+        matches!(caller, Caller::Hidden).then_some(stream)
     }
 
-    /// Abandons a write at an agent in each way, during a `fault` that ends soon afterwards. None may apply.
+    /// In each way, gives a write up at an agent during a `fault`, and writes again at the leader. Then ends the fault.
     #[track_caller]
-    fn check_nothing_lands(&self, at: usize, fault: impl Fn()) {
-        let has_https = [CLIENT, OTHER_CLIENT].contains(&at);
-        let over_https = has_https.then_some(Caller::Http2Reset);
-        for caller in [Caller::FastPath, Caller::Hyper, Caller::HalfClose].into_iter().chain(over_https) {
+    fn check_later_write_stays(&self, at: usize, fault: impl Fn(bool)) {
+        let over_https = (at == CLIENT).then_some(Caller::Http2Reset);
+        for caller in [Caller::FastPath, Caller::Hyper, Caller::Hidden].into_iter().chain(over_https) {
             let key = format!("{at}/{caller:?}");
             self.connect(at);
-            fault();
-            let half_closed = self.abandon(at, caller, &key);
-            // A half-closed caller's write has a second to get on its way.
-            sleep(Duration::from_millis(if half_closed.is_some() { 1_200 } else { 50 }));
-            self.lan.heal();
+            let leader = self.agent(self.cluster.leader(None));
+            let overtaken = overtaken_writes(leader);
+            fault(true);
+            let hidden = self.abandon(at, caller, &key);
+            assert_eq!(leader.put(&format!("/v1/kv/{key}"), "new").status, 200);
+            fault(false);
             sleep(AFTERMATH);
-            assert_eq!(self.read(&key).status, 404, "{key}");
-            assert!(half_closed.map(response).is_none_or(|text| text.starts_with("HTTP/1.1 500")), "{key}");
+            assert_eq!(self.read(&key).body, "new", "{key}");
+            assert!(overtaken_writes(leader) > overtaken, "{key}: the write has not reached the leader");
+            assert!(hidden.map(response).is_none_or(|text| is_true(&text)), "{key}");
         }
     }
+
+    /// Cuts an agent off from these servers, or ends that.
+    fn stall(&self, at: usize, servers: &[usize], is_on: bool) {
+        if is_on { self.lan.part(&[at], servers) } else { self.lan.heal() }
+    }
+
+    /// Makes the servers reject the connections of the first client, or ends that.
+    fn reject(&self, is_on: bool) {
+        SERVERS.into_iter().for_each(|server| self.lan.change_link(CLIENT, server, |link| link.resets = is_on));
+    }
+}
+
+fn overtaken_writes(server: &Agent) -> u64 {
+    let metrics = server.get("/v1/agent/metrics?format=prometheus").body;
+    let count = metrics.lines().find_map(|line| line.strip_prefix("quorate_raft_overtaken_writes "));
+    count.map_or(0, |count| count.parse().unwrap())
+}
+
+fn is_true(response: &str) -> bool {
+    response.starts_with("HTTP/1.1 200") && response.trim_end().ends_with("true")
 }
 
 /// Creates a certificate, and returns the argument that opens the HTTPS port with it.
@@ -165,16 +195,76 @@ fn response(mut stream: TcpStream) -> String {
 }
 
 #[test]
-fn a_write_that_was_given_up_at_one_client_does_not_replace_a_later_one_at_another() {
+fn a_write_that_a_client_has_held_does_not_replace_a_later_one() {
     simulate!();
     let site = Site::form();
-    SERVERS.into_iter().for_each(|server| site.lan.change_link(CLIENT, server, |link| link.resets = true));
-    assert!(site.put_within(CLIENT, "key", "old", Duration::from_secs(5)).is_none());
+    site.check_later_write_stays(CLIENT, |is_on| site.reject(is_on));
+}
+
+#[test]
+fn a_write_from_a_stalled_connection_does_not_replace_a_later_one() {
+    simulate!();
+    let site = Site::form();
+    for at in [CLIENT, REMOTE] {
+        site.check_later_write_stays(at, |is_on| site.stall(at, &SERVERS, is_on));
+    }
+    let leader = site.cluster.leader(None);
+    let follower = (leader + 1) % SERVERS.len();
+    site.check_later_write_stays(follower, |is_on| site.stall(follower, &[leader], is_on));
+}
+
+#[test]
+fn a_write_from_a_paused_agent_does_not_replace_a_later_one() {
+    simulate!();
+    let site = Site::form();
+    site.reject(true);
+    let held = site.abandon(CLIENT, Caller::Hidden, "key").unwrap();
+    site.agent(CLIENT).signal(Signal::STOP);
+    site.reject(false);
+    sleep(Duration::from_secs(1));
     assert_eq!(site.agent(OTHER_CLIENT).put("/v1/kv/key", "new").status, 200);
-    sleep(Duration::from_secs(15));
-    site.lan.heal();
-    sleep(AFTERMATH);
+    site.agent(CLIENT).signal(Signal::CONT);
+    assert!(is_true(&response(held)));
     assert_eq!(site.read("key").body, "new");
+}
+
+#[test]
+fn a_new_leader_refuses_a_write_that_a_later_one_has_overtaken_and_takes_the_others() {
+    simulate!();
+    let site = Site::form();
+    for round in 0..SERVERS.len() {
+        let leader = site.cluster.leader(None);
+        let [overtaken, earlier] = ["overtaken", "earlier"].map(|name| format!("{name}/{round}"));
+        assert_eq!(site.agent(leader).put(&format!("/v1/kv/{earlier}"), "first").status, 200);
+        site.reject(true);
+        let held = [&overtaken, &earlier].map(|key| site.abandon(CLIENT, Caller::Hidden, key).unwrap());
+        assert_eq!(site.agent(leader).put(&format!("/v1/kv/{overtaken}"), "new").status, 200);
+        assert_eq!(site.agent(leader).post("/v1/operator/raft/transfer-leader").status, 200);
+        site.cluster.leader(Some(leader));
+        site.reject(false);
+        let [refusal, success] = held.map(response);
+        assert!(refusal.starts_with("HTTP/1.1 500") && refusal.contains("could replace a later one"), "{refusal}");
+        assert!(is_true(&success), "{success}");
+        assert_eq!([site.read(&overtaken).body, site.read(&earlier).body], ["new", "old"]);
+        sleep(AFTERMATH);
+    }
+}
+
+#[test]
+fn patient_callers_of_one_key_all_succeed_after_an_election_and_the_last_one_wins() {
+    simulate!();
+    let site = Site::form();
+    SERVERS.into_iter().for_each(|server| site.lan.part(&[server], &[(server + 1) % SERVERS.len()]));
+    let put = |number: usize| {
+        sleep(Duration::from_millis(150));
+        site.begin_put(number % (REMOTE + 1), "key", &number.to_string())
+    };
+    let callers: Vec<_> = (0..20).map(put).collect();
+    site.lan.heal();
+    for answer in callers.into_iter().map(response) {
+        assert!(is_true(&answer), "{answer}");
+    }
+    assert_eq!(site.read("key").body, "19");
 }
 
 #[test]
@@ -203,35 +293,12 @@ fn a_program_that_retries_with_rising_numbers_while_all_servers_restart_ends_wit
 }
 
 #[test]
-fn a_write_in_the_buffer_of_a_stalled_connection_is_taken_back() {
-    simulate!();
-    let site = Site::form();
-    for at in [CLIENT, REMOTE] {
-        site.check_nothing_lands(at, || site.lan.part(&[at], &SERVERS));
-    }
-    let follower = (site.cluster.leader(None) + 1) % SERVERS.len();
-    site.check_nothing_lands(follower, || site.lan.part(&[follower], &[site.cluster.leader(None)]));
-}
-
-#[test]
-fn a_server_stops_holding_a_write_for_a_leader() {
-    simulate!();
-    let site = Site::form();
-    for at in [0, CLIENT, REMOTE] {
-        site.check_nothing_lands(at, || {
-            SERVERS.into_iter().for_each(|server| site.lan.part(&[server], &[(server + 1) % SERVERS.len()]));
-            sleep(Duration::from_secs(5));
-        });
-    }
-}
-
-#[test]
-fn the_kernel_does_not_deliver_the_write_of_a_killed_client() {
+fn a_write_that_the_kernel_delivers_for_a_killed_client_is_not_executed() {
     simulate!();
     let mut site = Site::form();
     site.lan.part(&[CLIENT], &SERVERS);
-    let _half_closed = site.abandon(CLIENT, Caller::HalfClose, "key");
-    sleep(Duration::from_millis(50));
+    let _caller = site.begin_put(CLIENT, "key", "old");
+    sleep(PATIENCE);
     site.others[0].stop(Signal::KILL);
     site.lan.heal();
     sleep(AFTERMATH);
@@ -239,19 +306,22 @@ fn the_kernel_does_not_deliver_the_write_of_a_killed_client() {
 }
 
 #[test]
-fn a_half_closed_caller_gets_the_answer_to_a_write_that_can_go_at_once_however_slow_the_disks() {
+fn a_half_closed_caller_gets_its_answer_also_if_the_write_is_large_or_has_to_wait() {
     simulate!();
     let site = Site::form();
-    for sync_time in [1, 400, 800].map(Duration::from_millis) {
-        for server in SERVERS {
-            site.lan.hosts[server].machine().change_disk(|disk| disk.sync_time = sync_time..=sync_time);
-        }
-        for at in 0..=REMOTE {
+    for (bytes, stall) in [(400_000, Duration::ZERO), (3, Duration::from_secs(2))] {
+        for at in [0, CLIENT, REMOTE] {
             site.connect(at);
-            let key = format!("{at}/{sync_time:?}");
-            let answer = response(site.abandon(at, Caller::HalfClose, &key).expect("half-closed"));
-            assert!(answer.starts_with("HTTP/1.1 200"), "{key}: {answer}");
-            assert_eq!(site.read(&key).body, "old");
+            let key = format!("{at}/{bytes}");
+            let value = "x".repeat(bytes);
+            site.stall(at, &SERVERS.into_iter().filter(|server| *server != at).collect::<Vec<_>>(), true);
+            let caller = site.begin_put(at, &key, &value);
+            caller.shutdown(Shutdown::Write).unwrap();
+            sleep(stall);
+            site.lan.heal();
+            let answer = response(caller);
+            assert!(is_true(&answer), "{key}: {answer}");
+            assert!(site.read(&key).body == value, "{key}");
         }
     }
 }
