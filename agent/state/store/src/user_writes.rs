@@ -1,6 +1,6 @@
 //! Tells the writes of users from those that the leader and the agents would make again in any other cluster.
 
-use super::command::{AclCommand, CaCommand, Command, Deregistration, SessionCommand};
+use super::command::{AclCommand, CaCommand, Command, Deregistration, RestoreCommand, SessionCommand};
 use super::history::HistoryCommand;
 use super::name::fold;
 use super::{SERF_HEALTH, Store};
@@ -31,10 +31,14 @@ impl Store {
             ),
             Command::History(command) => !matches!(
                 **command,
-                HistoryCommand::Expire | HistoryCommand::Tick(_) | HistoryCommand::LimitTrash { .. }
+                HistoryCommand::Expire
+                    | HistoryCommand::Tick(_)
+                    | HistoryCommand::LimitTrash { .. }
+                    | HistoryCommand::StartLedger
             ),
             Command::Session(SessionCommand::Expire { .. })
             | Command::Ca(CaCommand::Issue)
+            | Command::Restore(RestoreCommand::Keep)
             | Command::AssignClusterId(_)
             | Command::Coordinate(_) => false,
             _ => true,
