@@ -16,6 +16,7 @@ pub(crate) const KEY_PREFIX: &str = "written/";
 pub(crate) const SERVICE: &str = "web";
 
 const PAUSE: Duration = Duration::from_millis(500);
+const FILE_DELAY: Duration = Duration::from_millis(20);
 /// A default read may miss a write of this age: a deposed leader answers until its lease ends.
 const DEFAULT_READ_LAG: Duration = Duration::from_secs(3);
 const SESSION: &str = r#"{"TTL": "10s", "LockDelay": "0s"}"#;
@@ -126,8 +127,11 @@ impl Programs {
 
 impl Client {
     fn seen(&self) -> Seen {
+        let at = self.programs.now();
+        // A client that has just moved answers from its new cluster before it has written that ID.
+        sleep(FILE_DELAY);
         let cluster = cluster_of(&self.name).filter(|id| Some(id) == self.cluster.as_ref());
-        Seen { client: self.name.clone(), at: self.programs.now(), cluster }
+        Seen { client: self.name.clone(), at, cluster }
     }
 
     fn write(&self) -> Option<()> {
@@ -137,6 +141,9 @@ impl Client {
             Key(history.keys_total)
         };
         value(&self.host, &format!("PUT /v1/kv/{key}"), "").filter(|answer| *answer == true)?;
+        // The operator's next step must know of the write, also before its cluster is known.
+        let at_once = Seen { client: self.name.clone(), at: self.programs.now(), cluster: None };
+        self.programs.history().acknowledged.insert(key, at_once);
         let seen = self.seen();
         self.programs.history().acknowledged.insert(key, seen);
         Some(())
@@ -171,7 +178,9 @@ impl Client {
         let listed = history.is_listed.get_mut(&self.name).filter(|listed| **listed == was_listed)?;
         *listed = is_listed;
         if was_listed && !is_listed {
-            history.unlisted.push(self.seen());
+            drop(history);
+            let seen = self.seen();
+            self.programs.history().unlisted.push(seen);
         }
         Some(())
     }
