@@ -96,7 +96,7 @@ async fn save(stream: &mut Box<dyn ByteStream>, backend: &Backend, allow_stale: 
 async fn restore(stream: &mut Box<dyn ByteStream>, received: BytesMut, backend: &Backend) -> Result<(), MethodError> {
     backend.authorizer().await?.require_scope(Scope::Acl, Access::Write).map_err(Error::from)?;
     let archive = receive(stream, received).await?;
-    let restored = agent_snapshots::restore(backend, archive).await.map_err(MethodError::rejected)?;
+    let restored = agent_snapshots::restore(backend, archive, Duration::ZERO).await.map_err(MethodError::rejected)?;
     // Consul skips the field that it does not know. A Quorate agent of another datacenter reads it.
     let answer = Meta::at(1).write().field("Error", "").field("QuorateRestored", &restored).finish();
     agent_rpc::flush(stream, &mut BytesMut::from(&*answer)).await;

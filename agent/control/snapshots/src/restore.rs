@@ -9,6 +9,7 @@ use std::time::Duration;
 use agent_archive::{Contents, Unused};
 use agent_backend::operations::snapshot::{FindKeptState, Keeping, UploadSnapshot};
 use agent_backend::{Backend, Error, RETRY_PAUSE};
+use agent_runtime::arrival::{self, Arrival};
 use agent_runtime::clock;
 use agent_state_file::StateError;
 use agent_store::command::{Command, FORMAT_MIN, RestoreCommand};
@@ -26,6 +27,8 @@ pub const STATE_BYTES_MAX: u64 = 4 << 30;
 const STEP_TIME_MAX: Duration = Duration::from_secs(60);
 /// How long the answer to a restore waits for the snapshot of the replaced state. Gigabytes are written in this time.
 const KEEPING_TIME_MAX: Duration = Duration::from_secs(300);
+/// A restore that has waited longer for the servers is a late write. A slow link alone must not reach this.
+const HELD_AFTER: Duration = Duration::from_secs(2);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Why a snapshot was not restored. Nothing changed, unless the outcome of the last step is unknown.
@@ -42,8 +45,9 @@ pub enum RestoreError {
 #[error("no server has confirmed that it keeps the replaced state ({}); one that does logs the file", .0.join("; "))]
 struct NotKept(Vec<String>);
 
-/// Replaces the whole state by that of an archive, and logs the result.
-pub fn restore(backend: &Backend, archive: File) -> BoxFuture<'_, Result<Restored, RestoreError>> {
+/// Replaces the whole state by that of an archive, and logs the result. `waited` is the time for which the
+/// caller has already waited for the servers.
+pub fn restore(backend: &Backend, archive: File, waited: Duration) -> BoxFuture<'_, Result<Restored, RestoreError>> {
     Box::pin(async move {
         let restored = if backend.asks_consul().await {
             backend.perform(UploadSnapshot(archive)).await?.unwrap_or_else(|| {
@@ -51,7 +55,7 @@ pub fn restore(backend: &Backend, archive: File) -> BoxFuture<'_, Result<Restore
                 Restored { kept: None, warnings: vec![warning.to_owned()] }
             })
         } else {
-            restore_by_log(backend, archive).await?
+            restore_by_log(backend, archive, waited).await?
         };
         let kept_on = restored.kept.as_ref().map(|kept| kept.server.as_str());
         let kept_file = restored.kept.as_ref().map(|kept| kept.file.as_str());
@@ -89,7 +93,7 @@ fn begin(id: Uuid) -> RestoreCommand {
     RestoreCommand::BeginFormat { id, format: FORMAT_MIN }
 }
 
-async fn restore_by_log(backend: &Backend, archive: File) -> Result<Restored, RestoreError> {
+async fn restore_by_log(backend: &Backend, archive: File, waited: Duration) -> Result<Restored, RestoreError> {
     // The first run only checks that the archive is intact and that all of its state can be restored.
     let (archive, contents) = blocking(move || {
         let contents = read(&archive, &Contents::default(), |_| Ok(()))?;
@@ -97,7 +101,9 @@ async fn restore_by_log(backend: &Backend, archive: File) -> Result<Restored, Re
     })
     .await?;
     let id = Uuid::new_v4();
-    write_step(backend, begin(id)).await?;
+    // A restore is meant to replace the writes beside it, but not those that a caller has made after giving it up.
+    let arrival = (waited > HELD_AFTER).then(|| Arrival::now().earlier_by(waited));
+    arrival::scope(arrival, write_step(backend, begin(id))).await?;
     let restored = restore_pieces(backend, id, archive, contents.clone()).await;
     if restored.is_err() {
         // A failed abort is harmless, because the servers drop the pieces after some time anyway.

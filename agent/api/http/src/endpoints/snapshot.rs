@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io;
 
 use agent_backend::Consistency;
+use agent_runtime::clock;
 use agent_snapshots::SnapshotReader;
 use axum::body::Body;
 use axum::http::Method;
@@ -53,14 +54,16 @@ async fn save(request: ApiRequest) -> Result<Response, ErrorResponse> {
 async fn restore(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     // An unknown datacenter and a missing permission are reported before the archive is received.
     request.backend.check_path().map_err(without_agents)?;
+    let start = clock::now();
     request.require_scope(Scope::Acl, Access::Write).await?;
     // Reads the Raft peers, so that the caller learns of a missing leader before it sends the archive. HashiCorp's
     // servers allow that read only to operators.
     if !request.backend.asks_consul().await {
         request.backend.raft_peers(Consistency::Default).await?;
     }
+    let waited = clock::now().since(start);
     let archive = receive(&mut request).await?;
-    let restored = agent_snapshots::restore(&request.backend, archive).await.map_err(Error::Restore)?;
+    let restored = agent_snapshots::restore(&request.backend, archive, waited).await.map_err(Error::Restore)?;
     let kept = restored.kept.into_iter().flat_map(|kept| [(KEPT_SERVER, kept.server), (KEPT_FILE, kept.file)]);
     let warning = (!restored.warnings.is_empty()).then(|| (query::WARNING, restored.warnings.join("; ")));
     let mut response = response::empty();

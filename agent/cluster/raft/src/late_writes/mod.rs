@@ -140,7 +140,7 @@ impl Drop for InFlight<'_> {
         if let Some((arrival, command)) = order.in_flight.remove(&self.number)
             && !self.has_outcome
         {
-            for extent in self.published.store().footprint(&command) {
+            for extent in self.published.store().claims(&command) {
                 order.recent.insert(extent, arrival, false);
             }
         }

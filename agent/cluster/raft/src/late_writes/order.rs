@@ -70,16 +70,14 @@ impl Order {
         }
         let is_later = |other: Arrival| other.since(arrival) > CONCURRENT_WITHIN;
         let latest: Vec<_> = extents.iter().map(|extent| self.recent.latest(extent)).collect();
-        // The outcome of a transaction has the indexes of its keys.
-        let needs_no_outcome = command.is_blind() && !matches!(command.bare(), Command::Txn(_));
-        if needs_no_outcome && latest.iter().all(|latest| latest.overwrite.is_some_and(is_later)) {
-            return Verdict::Answer(Outcome::Done);
+        if command.is_blind() && latest.iter().all(|latest| latest.overwrite.is_some_and(is_later)) {
+            return Verdict::Answer(store.outcome_if_replaced(command));
         }
         if latest.iter().any(|latest| latest.write.is_some_and(is_later)) {
             return self.judge_overtaken(command, store);
         }
         let later_in_flight = self.in_flight.values().filter(|(other, _)| is_later(*other));
-        let mut contested = later_in_flight.flat_map(|(_, other)| store.footprint(other));
+        let mut contested = later_in_flight.flat_map(|(_, other)| store.claims(other));
         let is_contested = contested.any(|other| extents.iter().any(|extent| extent.overlaps(&other)));
         if is_contested { Verdict::Wait } else { Verdict::Propose }
     }

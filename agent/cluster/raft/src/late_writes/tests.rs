@@ -2,8 +2,8 @@
 
 use agent_store::Store;
 use agent_store::command::{
-    Command, Deregistration, KvCommand, LockFields, NodeFields, Registration, ServiceFields, SessionCommand,
-    SessionFields, TxnOp, WriteId,
+    CheckFields, Command, Deregistration, KvCommand, LockFields, NodeFields, Registration, RestoreCommand,
+    ServiceFields, SessionCommand, SessionFields, TxnOp, TxnResult, WriteId,
 };
 use openraft::vote::leader_id_std::CommittedLeaderId;
 use uuid::Uuid;
@@ -37,10 +37,11 @@ impl Server {
     /// Applies an entry whose leader's clock showed `at`.
     fn apply(&mut self, term: u64, command: Command, waited_ms: i64, at: i64, now: i64) {
         self.index += 1;
-        let mut written = self.store.footprint(&command);
+        let mut written = self.store.claims(&command);
+        let counts_on_failure = command.counts_on_failure();
         let is_blind = command.is_blind();
         let (outcome, _) = self.store.apply(self.index, wall(at), command);
-        written.retain(|_| outcome.has_written());
+        written.retain(|_| outcome.has_written() || counts_on_failure);
         let entry = Applied { term, at: wall(at), waited: Duration::from_millis(waited_ms as u64), written, is_blind };
         self.order.record(entry, Now { monotonic: arrival(now), wall: wall(now) });
         self.order.last_applied = Some(LogId::new(CommittedLeaderId::new(term), self.index - 1));
@@ -100,6 +101,18 @@ fn leader() -> Server {
 fn a_late_write_yields_only_to_later_writes_of_its_objects() {
     use Verdict::{Propose, Refuse};
     let deregister = || Command::Deregister(Deregistration::Node { node: "node".into() });
+    let deregister_web =
+        || Command::Deregister(Deregistration::Service { node: "node".into(), service_id: "web".into() });
+    let node = |name: &str, id: &str| NodeFields {
+        name: name.into(),
+        id: id.into(),
+        address: "1.1.1.1".into(),
+        ..Default::default()
+    };
+    let named = |name| Command::from(Registration { node: node(name, "id"), ..Registration::default() });
+    let checks = vec![CheckFields { id: "new".into(), service_id: "web".into(), ..CheckFields::default() }];
+    let new_check = Registration { node: node("Node", ""), checks, ..Registration::default() };
+    let restore = || Command::Restore(RestoreCommand::BeginFormat { id: Uuid::from_u128(1), format: 1 });
     let id = WriteId { writer: 1, number: 1 };
     let cases = [
         (set("a/1", "old"), set("a/2", "new"), Propose),
@@ -125,6 +138,13 @@ fn a_late_write_yields_only_to_later_writes_of_its_objects() {
         (register("1.1.1.1", "db"), register("2.2.2.2", "cache"), Refuse),
         (register("1.1.1.1", "db"), deregister(), DONE),
         (deregister(), register("1.1.1.1", "web"), Refuse),
+        (register("2.2.2.2", "db"), register("1.1.1.1", "cache"), Refuse),
+        (deregister_web(), register("1.1.1.1", "web"), DONE),
+        (deregister_web(), new_check.into(), Refuse),
+        (named("old"), named("new"), Refuse),
+        (Command::Kv(KvCommand::Lock(lock(1))), Command::Kv(KvCommand::Unlock(lock(1))), FALSE),
+        (restore(), set("b", "new"), Refuse),
+        (set("a/1", "old"), restore(), Propose),
     ];
     for (late, later, expected) in cases {
         let mut server = leader();
@@ -132,6 +152,16 @@ fn a_late_write_yields_only_to_later_writes_of_its_objects() {
         assert_eq!(server.judge(&late, 1_000), expected, "{late:?} after {later:?}");
         assert_eq!(server.judge(&late, 1_950), Propose, "{late:?} beside {later:?}");
     }
+}
+
+#[test]
+fn a_transaction_that_was_replaced_altogether_succeeds_with_outdated_indexes() {
+    let mut server = leader();
+    server.lead(set("a/1", "new"), 2_000);
+    server.lead(set("b", "new"), 2_000);
+    let Verdict::Answer(Outcome::Txn(results)) = server.judge(&txn(["a/1", "b"]), 1_000) else { panic!("no answer") };
+    let index = |result: &TxnResult| if let TxnResult::Kv(entry) = result { entry.modify_index } else { 0 };
+    assert_eq!(Vec::from_iter(results.expect("a success").iter().map(index)), [3, 3]);
 }
 
 #[test]

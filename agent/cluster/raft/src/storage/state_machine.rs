@@ -128,11 +128,12 @@ impl StateMachine {
         // Concurrent writes may be appended in another order than that in which they got their times.
         self.at = self.at.max(at);
         let command = command.into_command();
-        let mut written = if waited_ms.is_some() { self.store.footprint(&command) } else { Vec::new() };
+        let mut written = if waited_ms.is_some() { self.store.claims(&command) } else { Vec::new() };
         let is_blind = command.is_blind();
+        let counts_on_failure = command.counts_on_failure();
         let weight = self.store.weight_of_command(&command);
         let (outcome, changes) = bulk::run_now(weight, || self.store.apply(consul_index(id.index), self.at, command));
-        if !outcome.has_written() {
+        if !outcome.has_written() && !counts_on_failure {
             written.clear();
         }
         let waited = Duration::from_millis(waited_ms.unwrap_or(0).into());
