@@ -132,6 +132,33 @@ fn a_restore_takes_the_newest_deletion_that_covered_the_prefix_and_lists_the_oth
 }
 
 #[test]
+fn a_key_that_was_written_and_deleted_again_returns_with_its_last_value() {
+    simulate!();
+    let dir = scratch();
+    let agent = Agent::server(dir.path());
+    for line in ["put app/db/password old", "put app/url old", "delete -recurse app/", "put app/db/password new"] {
+        run(&agent, &format!("kv {line}"));
+    }
+    for line in ["put app/db/other new", "delete -recurse app/db/", "restore -recurse app/"] {
+        run(&agent, &format!("kv {line}"));
+    }
+    assert_eq!(run(&agent, "kv get -recurse app/"), "app/db/password:new\napp/url:old\n");
+}
+
+#[test]
+fn a_server_whose_trash_was_removed_keeps_the_next_deletion() {
+    simulate!();
+    let dir = scratch();
+    let agent = Agent::server(dir.path());
+    for folder in ["first", "second"] {
+        run(&agent, &format!("kv put {folder}/key x"));
+        run(&agent, &format!("kv delete -recurse {folder}/"));
+        run(&agent, &format!("kv restore -recurse {folder}/"));
+        fs::remove_dir_all(dir.path().join("data/trash")).expect("a trash");
+    }
+}
+
+#[test]
 fn the_deletions_of_a_plan_are_one_deletion() {
     simulate!();
     let dir = scratch();
@@ -264,6 +291,7 @@ fn no_archive_has_the_trash_and_a_purge_and_the_switch_empty_it() {
     cluster.run(ROOT, "kv history -disable-trash");
     cluster.run(ROOT, "kv delete -recurse app/");
     cluster.refuses(ROOT, "kv history -recurse /", "The trash is off");
+    cluster.refuses(ROOT, "kv restore -recurse /", "the trash is off");
     cluster.run(ROOT, "kv history -enable-trash");
     cluster.refuses(ROOT, "kv restore -recurse /", "nothing can be restored");
 }

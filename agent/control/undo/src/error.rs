@@ -10,6 +10,8 @@ pub enum UndoError {
     Backend(#[from] agent_backend::Error),
     #[error(transparent)]
     History(#[from] HistoryError),
+    #[error("the trash is off: restore from the history with -index or -at, or open a backup")]
+    Off,
     #[error("nothing can be restored: {0}")]
     Lost(Box<Missing>),
     #[error("the trash has too many of these keys for one list: choose a longer prefix, or list the writes")]

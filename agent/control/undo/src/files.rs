@@ -272,6 +272,14 @@ impl Files {
         }
     }
 
+    /// Forgets the files that an operator has renamed or removed. The newest segment stands for the whole trash.
+    pub(crate) fn forget_missing(&self) {
+        let is_missing = |name: &Name| self.path(*name).is_some_and(|path| !path.exists());
+        let (states, trash): (Vec<_>, Vec<_>) = self.names().into_iter().partition(|it| matches!(it, Name::State(_)));
+        let trash = if trash.last().is_some_and(is_missing) { trash } else { Vec::new() };
+        states.into_iter().chain(trash).filter(is_missing).for_each(|name| self.remove(name));
+    }
+
     /// Removes a file before its time, and says so.
     pub(crate) fn drop_early(&self, name: Name, reason: &str) {
         match name {

@@ -155,6 +155,7 @@ impl Shared {
             let (queue, ledger) = &mut *self.waiting.lock();
             (std::mem::take(queue), Arc::clone(ledger))
         };
+        self.files.forget_missing();
         if *self.written.borrow() != Some(ledger.revision) {
             if trash.has_to_erase(&ledger) {
                 let _erasing = self.erasing.blocking_write();

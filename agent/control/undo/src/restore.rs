@@ -9,6 +9,7 @@ use agent_backend::{Backend, Consistency, Error, ReadOptions};
 use agent_store::PieceWriter;
 use agent_store::command::{Command, RestoreCommand};
 use agent_store::history::{DeletedKey, Found, HistoryCommand, HistoryError, RestoreTarget, Sources, Undelete};
+use agent_store::restore::RestoreError;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use shared_api::kv_history::{Action, RestorePlan};
@@ -39,7 +40,7 @@ pub fn preview<'a>(
             Err(refusal) if refusal.leaves_it_to_trash() => refusal,
             decided => return Ok(decided?),
         };
-        let Some(basis) = usable(backend, consistency).await? else { return Err(refusal.into()) };
+        let Some(basis) = usable(backend, target, consistency).await? else { return Err(refusal.into()) };
         let mut undo = Undo::begin(backend, basis, target, refusal, Detail::Names).await?;
         while undo.next().await?.is_some() {}
         let report = undo.report()?;
@@ -57,7 +58,7 @@ pub fn restore(
     preview_index: Option<u64>,
 ) -> BoxFuture<'_, Result<RestorePlan, UndoError>> {
     async move {
-        if let Some(basis) = usable(backend, Consistency::Default).await?
+        if let Some(basis) = usable(backend, &target, Consistency::Default).await?
             && let Err(refusal) = backend.call(target.clone(), ReadOptions::default()).await?.answer
             && refusal.leaves_it_to_trash()
         {
@@ -77,8 +78,15 @@ pub fn restore(
 }
 
 /// The ledger, if the trash is on and the token may use it.
-async fn usable(backend: &Backend, consistency: Consistency) -> Result<Option<Basis>, Error> {
-    Ok(Basis::read(backend, consistency).await?.filter(|basis| basis.is_readable && !basis.extent.is_off))
+async fn usable(
+    backend: &Backend,
+    target: &RestoreTarget,
+    consistency: Consistency,
+) -> Result<Option<Basis>, UndoError> {
+    match Basis::read(backend, consistency).await?.filter(|basis| basis.is_readable) {
+        Some(basis) if basis.extent.is_off && target.point.is_none() => Err(UndoError::Off),
+        basis => Ok(basis.filter(|basis| !basis.extent.is_off)),
+    }
 }
 
 /// Reads the keys of the deletions that a restore has chosen.
@@ -87,6 +95,8 @@ struct Undo<'a> {
     target: &'a RestoreTarget,
     survey: Survey,
     search: Search<'a>,
+    /// The search of the later deletions that stay. They have the last values of the keys that were written again.
+    later: Option<Search<'a>>,
     /// The servers that the survey has missed.
     unreachable: Vec<String>,
     names: BTreeMap<String, Name>,
@@ -94,7 +104,7 @@ struct Undo<'a> {
 }
 
 struct Name {
-    /// The oldest deletion of the key so far, whose value counts.
+    /// The deletion whose value counts so far.
     number: u64,
     exists: bool,
 }
@@ -124,13 +134,16 @@ impl<'a> Undo<'a> {
         let mut search = Search::new(backend, &basis, basis.request(keys, None, detail));
         let kept = survey.chosen.iter().filter(|found| !found.is_lost);
         search.unsettled = kept.map(|found| found.head.number..found.head.number + 1).collect();
+        let mut later = Search::new(backend, &basis, basis.request(keys, None, detail));
+        later.unsettled = survey.later_others().map(|number| number..number + 1).collect();
+        let later = (detail == Detail::Values && !later.unsettled.is_empty()).then_some(later);
         let name_bytes_left = shared_files::memory::usable_bytes().unwrap_or(u64::MAX) / PARTS_OF_MEMORY;
-        Ok(Self { backend, target, survey, search, unreachable, names: BTreeMap::new(), name_bytes_left })
+        Ok(Self { backend, target, survey, search, later, unreachable, names: BTreeMap::new(), name_bytes_left })
     }
 
-    /// Returns the next keys. One that comes again is from an older deletion, and replaces the first.
+    /// Returns the next keys. One that comes again replaces the first.
     async fn next(&mut self) -> Result<Option<Vec<DeletedKey>>, UndoError> {
-        let Some(page) = self.search.next().await? else { return Ok(None) };
+        let Some(page) = self.search.next().await? else { return self.next_later().await };
         let mut oldest = Vec::new();
         for Found { head, keys, .. } in page {
             for deleted in keys {
@@ -148,6 +161,21 @@ impl<'a> Undo<'a> {
             }
         }
         Ok(Some(oldest))
+    }
+
+    async fn next_later(&mut self) -> Result<Option<Vec<DeletedKey>>, UndoError> {
+        let Some(later) = &mut self.later else { return Ok(None) };
+        let Some(page) = later.next().await? else { return Ok(None) };
+        let mut newest = Vec::new();
+        for Found { head, keys, .. } in page {
+            for deleted in keys {
+                if let Some(name) = self.names.get_mut(&deleted.key).filter(|name| name.number < head.number) {
+                    name.number = head.number;
+                    newest.push(deleted);
+                }
+            }
+        }
+        Ok(Some(newest))
     }
 
     fn existing(&self) -> usize {
@@ -201,7 +229,7 @@ struct Stage {
 }
 
 impl Stage {
-    async fn add(&mut self, backend: &Backend, deleted: DeletedKey) -> Result<(), Error> {
+    async fn add(&mut self, backend: &Backend, deleted: DeletedKey) -> Result<(), UndoError> {
         let bytes = KEY_BYTES + deleted.key.len() + deleted.value.len();
         if self.bytes + bytes > PIECE_BYTES && !self.keys.is_empty() {
             self.send(backend).boxed().await?;
@@ -211,16 +239,22 @@ impl Stage {
         Ok(())
     }
 
-    async fn send(&mut self, backend: &Backend) -> Result<(), Error> {
+    async fn send(&mut self, backend: &Backend) -> Result<(), UndoError> {
         let id = *self.id.get_or_insert_with(Uuid::new_v4);
         if self.pieces == 0 {
             backend.write(Command::Restore(RestoreCommand::BeginKeys { id })).await?;
         }
         let mut piece = PieceWriter::default();
         self.keys.drain(..).for_each(|deleted| piece.key(&deleted.into()));
-        backend
-            .write(Command::Restore(RestoreCommand::Piece { id, number: self.pieces, records: piece.take() }))
-            .await?;
+        let step = RestoreCommand::Piece { id, number: self.pieces, records: piece.take() };
+        match backend.write(Command::Restore(step)).await {
+            // The servers' own text advises to restore a snapshot.
+            Err(error) if matches!(error.origin(), Error::Refused(text) if *text == RestoreError::Replaced.to_string()) =>
+            {
+                return Err(HistoryError::Displaced.into());
+            }
+            written => written?,
+        };
         self.pieces += 1;
         self.bytes = 0;
         Ok(())

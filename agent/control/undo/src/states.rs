@@ -51,11 +51,11 @@ pub(crate) fn write(files: &Files, state: &Store, raft: &RaftState, now: WallTim
     }
 }
 
-/// Removes the snapshots that are a week old, and what a crash has left. Forgets those that an operator has renamed.
+/// Removes the snapshots that are a week old, and what a crash has left.
 pub(crate) fn sweep(files: &Files, now: WallTime) {
     for name in files.names() {
         let is_over = match name {
-            Name::State(at) => is_expired(at, now) || files.path(name).is_some_and(|path| !path.exists()),
+            Name::State(at) => is_expired(at, now),
             Name::UnfinishedState(_) => true,
             Name::Keys(_) | Name::Heads(_) => false,
         };
@@ -87,7 +87,7 @@ fn write_new(files: &Files, state: &Store, raft: &RaftState) -> io::Result<()> {
     let bytes = write_within(unused)?;
     if bytes > unused {
         files.remove(name);
-        if !files.make_room(bytes, room, |_| true) {
+        if !files.make_room(bytes, room, |name| !matches!(name, Name::Heads(_))) {
             return Err(ErrorKind::StorageFull.into());
         }
         write_within(u64::MAX)?;

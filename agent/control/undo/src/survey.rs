@@ -33,6 +33,13 @@ impl Survey {
         Self { chosen, others, gaps: gaps.into_iter().filter(matters).collect() }
     }
 
+    /// The numbers of the deletions that are not undone, and came after the first that is.
+    pub(crate) fn later_others(&self) -> impl Iterator<Item = u64> {
+        let first = self.chosen.first().map_or(u64::MAX, |found| found.head.number);
+        let kept = self.others.iter().filter(|found| !found.is_lost);
+        kept.map(|found| found.head.number).filter(move |number| *number > first)
+    }
+
     pub(crate) fn report(&self, unreachable: Vec<String>) -> Report {
         let dropped = deletions(self.chosen.iter().filter(|found| found.is_lost));
         let unknown = self.gaps.iter().map(Gap::count).sum();

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use shared_api::kv_history::Author;
 
-use super::deletion::{Deletion, DeletionHead, Origin, folder_of};
+use super::deletion::{Deletion, DeletionHead, Origin, common_prefix, folder_of};
 use super::timeline::{Tick, Timeline};
 use super::{Histories, HistoryError, Selection};
 use crate::key_tree::{KeyTree, shared_prefix};
@@ -32,8 +32,16 @@ pub struct Ledger {
     last_origin: Origin,
     /// The purges of deletions that have not expired, the oldest first.
     purges: Arc<Vec<Purge>>,
-    /// The IDs of the latest plans, the oldest first.
-    plans: Vec<(u64, Origin)>,
+    /// The latest plans, the oldest first.
+    plans: Vec<Plan>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+struct Plan {
+    id: u64,
+    origin: Origin,
+    /// The folder of all keys that the plan has deleted so far.
+    folder: Arc<str>,
 }
 
 /// The deletions that a complete trash has.
@@ -92,11 +100,11 @@ impl Ledger {
         }
         let number = self.extent.count + 1;
         let previous = self.extent.last;
-        let of_plan = self.plans.iter().find(|(id, _)| Some(*id) == plan).map(|(_, origin)| *origin);
         let of_transaction = (previous.index == at.index).then_some(self.last_origin);
-        let origin = of_plan.or(of_transaction).unwrap_or(Origin { number, at });
-        if let Some(id) = plan.filter(|_| of_plan.is_none()) {
-            self.plans.push((id, origin));
+        let mut origin = of_transaction.unwrap_or(Origin { number, at });
+        if let Some(id) = plan {
+            origin = self.plans.extract_if(.., |plan| plan.id == id).next().map_or(origin, |plan| plan.origin);
+            self.plans.push(Plan { id, origin, folder: prefix.as_str().into() });
             self.plans.drain(..self.plans.len().saturating_sub(PLANS_MAX));
         }
         self.extent.count = number;
@@ -198,14 +206,13 @@ impl Store {
     pub(crate) fn discard_planned(&mut self, at: LogPosition, plan: u64, keys: KeyTree, changes: &mut Changes) {
         let name_at = |position| keys.entries(position..usize::MAX).next().map(|entry| entry.key.as_str());
         let Some((first, last)) = name_at(0).zip(name_at(keys.total().count.saturating_sub(1))) else { return };
-        let has_keys = |prefix: &str| self.kv.summary(prefix).count > 0;
-        let mut prefix = folder_of(shared_prefix(first, last));
-        // The last transaction that empties a folder covers all of it, as a recursive delete would.
-        while let Some(parent) = prefix.strip_suffix('/').map(folder_of).filter(|parent| !has_keys(parent)) {
-            prefix = parent;
-        }
+        let own = folder_of(shared_prefix(first, last));
+        let earlier = self.trash_ledger().and_then(|ledger| ledger.plans.iter().find(|it| it.id == plan));
+        let prefix = earlier.map_or(own, |earlier| common_prefix(own, &earlier.folder)).to_owned();
+        // The transaction that empties the plan's folder covers all of it, as a recursive delete would.
+        let is_partial = self.kv.summary(&prefix).count > 0;
         let author = self.kv.history.author.clone();
-        let cause = Cause { at, author, prefix: prefix.into(), is_partial: has_keys(prefix), plan: Some(plan) };
+        let cause = Cause { at, author, prefix, is_partial, plan: Some(plan) };
         self.kv.history.discard(cause, keys, changes);
     }
 }

@@ -89,7 +89,7 @@ fn the_start_of_the_ledger_hands_over_the_former_trash() {
 
 #[test]
 fn the_transactions_of_a_plan_have_one_origin_and_the_last_covers_the_folder_that_it_empties() {
-    let mut replica = started(["app/a/1", "app/a/2", "app/z/1", "b/1", "other"].map(|key| set(key, "x")));
+    let mut replica = started(["app/a/1", "app/a/2", "app/z/1", "b/1"].map(|key| set(key, "x")));
     let commands = [planned(7, &["app/a/1"]), planned(8, &["b/1", "absent"]), planned(7, &["app/a/2", "app/z/1"])];
     let heads = commands.map(|command| replica.apply(command).1.deletions.remove(0).head);
     let told = heads.each_ref().map(|head| (head.origin.number, head.prefix.as_str(), head.is_partial, head.keys));
