@@ -175,6 +175,8 @@ fn a_client_enforces_the_acls_of_its_servers_unless_they_are_turned_off() {
     let site = Site(scratch());
     let server = site.sole_server("one", DENY);
     let mut client = site.join("two", UNSET, &server, &[]);
+    // The client may have joined before the server announced its new cluster.
+    await_status(&client, "/v1/agent/self", 403);
     write(&client);
     let register = |query: &str| client.put(&format!("/v1/agent/service/register{query}"), r#"{"Name": "web"}"#).status;
     assert_eq!([register(""), register("?token=root")], [403, 200]);

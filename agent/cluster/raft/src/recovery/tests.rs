@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use agent_runtime::tasks::Tasks;
 use openraft::storage::{RaftLogStorage as _, RaftLogStorageExt as _};
@@ -59,10 +60,13 @@ async fn check_recovered(dir: &Path, expected: &[(u128, bool)]) {
     raft.write(set("later", "y")).await.expect("leads");
     assert!(!dir.join("raft/peers.json").exists(), "the file is still there");
     let peers_info = || fs::read_to_string(dir.join("raft/peers.info.json")).unwrap_or_default();
-    until(&raft, "peers.info.json is current", |_| {
-        expected.iter().all(|(id, _)| peers_info().contains(&format!("{id:012x}\"")))
-    })
-    .await;
+    // The file is written after the change of state, and no later change announces it.
+    let current = async {
+        while !expected.iter().all(|(id, _)| peers_info().contains(&format!("{id:012x}\""))) {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(10), current).await.expect("peers.info.json is current");
     end(raft, tasks).await;
 }
 
