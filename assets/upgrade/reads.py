@@ -13,7 +13,7 @@ MODES = ("", "?index=1&near=_agent", "?consistent", "?consistent&index=1")
 # The first read after a write gets new rows from a server, and the second only a confirmation.
 REPEATS = 2
 REFUSED = 403
-NOT_IMPLEMENTED = 501
+CONFLICT = 409
 
 type Rows = dict[str, list[str]]
 
@@ -32,7 +32,7 @@ def in_mixed_cluster(old: str, new: str) -> Iterator[str | None]:
                 transfer_leadership(cluster, leader)
                 case = f"client {client}, leader {cluster.programs[leader]}"
                 yield from (text and f"{case}: {text}" for text in change_and_read(cluster))
-                yield from (text and f"{case}: {text}" for text in refuse_check_and_set(cluster, new))
+                yield from (text and f"{case}: {text}" for text in check_and_set(cluster))
 
 
 def transfer_leadership(cluster: ReleaseCluster, name: str) -> None:
@@ -63,15 +63,18 @@ def change_and_read(cluster: ReleaseCluster) -> Iterator[str | None]:
     cluster.call("DELETE", f"acl/policy/{policy}")
 
 
-def refuse_check_and_set(cluster: ReleaseCluster, new: str) -> Iterator[str | None]:
-    """The earlier server cannot compare the index of a policy, so each later agent must refuse the write."""
-    policy = cluster.put("acl/policy", reader_policy("a"))
-    path = f"acl/policy/{policy['ID']}"
+def check_and_set(cluster: ReleaseCluster) -> Iterator[str | None]:
+    """At each agent, the index of a policy serves for one update, and the second is refused."""
+    path = f"acl/policy/{cluster.put('acl/policy', reader_policy('a'))['ID']}"
     token = cluster.management_token()
-    for host in (host for host in HOSTS if cluster.programs[host] == new):
-        status, body = cluster.request(f"{path}?cas={policy['ModifyIndex']}", host, reader_policy("b"), token)
-        yield None if status == NOT_IMPLEMENTED else f"?cas at {host} has got {status} {body!r}"
-    yield None if cluster.get(path)["Rules"] == policy["Rules"] else "a refused ?cas has changed the policy"
+    for host in HOSTS:
+        conditional = f"{path}?cas={cluster.get(path)['ModifyIndex']}"
+        accepted = reader_policy(host)
+        for policy, expected in ((accepted, 200), (reader_policy("refused"), CONFLICT)):
+            status, body = cluster.request(conditional, host, policy, token)
+            yield None if status == expected else f"?cas at {host} has got {status} {body!r}, not {expected}"
+        rules = cluster.get(path)["Rules"]
+        yield None if rules == accepted["Rules"] else f"after ?cas at {host}, the policy has {rules!r}"
     cluster.call("DELETE", path)
 
 
