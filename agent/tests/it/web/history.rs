@@ -65,7 +65,7 @@ fn a_deleted_folder_is_found_and_restored_as_previewed() {
     browser.wait_for("app/db/url");
     browser.follow("History");
     browser.wait_for("and 1 more");
-    browser.follow("Restore folder");
+    browser.follow("Restore folder app/");
     browser.wait_for("keys to create: 2");
     browser.click("input[name=confirm]");
     agent.put("/v1/kv/app/late", "");

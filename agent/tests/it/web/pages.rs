@@ -115,7 +115,7 @@ fn every_page_shows_text_of_anybody_as_text() {
     browser.click("main button");
     is_safe("<b>/a%b?c#d'\"é: restored");
     browser.open(&page(server, "dc1/history"));
-    browser.follow("Restore folder");
+    browser.follow("Restore folder <b>/");
     is_safe("keys to delete: 1");
     browser.open(&page(server, "dc1/elections"));
     is_safe("CANDIDATE");
