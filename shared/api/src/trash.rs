@@ -22,7 +22,7 @@ pub struct ServerTrash {
     pub dropped_deletions: u64,
     /// The paths of the snapshots of replaced states.
     pub states: Vec<String>,
-    /// Those that the server had no room for since its start.
+    /// The replaced states that the server had no room for since its start.
     pub dropped_states: Vec<String>,
 }
 
@@ -31,7 +31,7 @@ pub struct ServerTrash {
 #[serde(rename_all = "PascalCase", default)]
 pub struct Report {
     pub undone: Deletions,
-    /// Those that a restore without an index or a time has not chosen.
+    /// The deletions that a restore without an index or a time has not chosen.
     pub others: Deletions,
     /// `None` if the restore is whole.
     pub missing: Option<Missing>,

@@ -2,7 +2,7 @@
 //!
 //! A write has a [`Stamp`] of its sender's monotonic clock, and the receiver knows the offset of that clock from the
 //! quickest writes so far. A write that seems slow proves nothing, since the sender's clock may have stood still with
-//! its virtual machine. The receiver then asks for that clock, and so learns the delay. A sender that has ended never
+//! its virtual machine. The receiver then requests that clock, and so learns the delay. A sender that has exited never
 //! answers, and the write that its kernel has delivered is not executed.
 
 use std::time::Duration;

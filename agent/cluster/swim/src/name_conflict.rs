@@ -52,7 +52,7 @@ impl fmt::Debug for dyn Catalog {
     }
 }
 
-/// What the states of peers have shown of this agent since its start.
+/// The presence of this agent in the member lists of its peers since its start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Listing {
     #[default]

@@ -22,7 +22,7 @@ pub(crate) struct Round {
     pub(crate) removes: bool,
 }
 
-/// What this leader has seen of the primary.
+/// The primary's indexes and last restore, as this leader has seen them.
 #[derive(Default)]
 pub(crate) struct Rewinds(Mutex<Seen>);
 

@@ -51,7 +51,7 @@ pub struct Keeper(Arc<Shared>);
 struct Shared {
     node_name: String,
     files: Arc<Files>,
-    /// What waits, with the ledger after it.
+    /// The write queue, and the ledger as of its last entry.
     waiting: Mutex<(Queue, Arc<Ledger>)>,
     /// The revision of that ledger, so that other writes take no lock.
     seen: AtomicU64,
@@ -123,7 +123,7 @@ impl Keeper {
 }
 
 impl Shared {
-    /// Returns only if a thread has ended early, which stops the agent.
+    /// Returns only if a thread has panicked or was cancelled, which stops the agent.
     async fn run(self: Arc<Self>, count: u64, raft: watch::Receiver<RaftState>) -> Option<()> {
         let files = Arc::clone(&self.files);
         let mut trash = spawn_blocking(move || Trash::open(files, count)).await.ok()?;

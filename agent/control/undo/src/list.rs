@@ -65,7 +65,7 @@ pub fn purge(backend: &Backend, keys: Selection) -> BoxFuture<'_, Result<(), Und
     .boxed()
 }
 
-/// What each server keeps, by their names.
+/// Returns the usage of each server's trash, sorted by node name.
 pub fn usage(backend: &Backend) -> BoxFuture<'_, Result<Vec<ServerTrash>, UndoError>> {
     async move {
         let Some(basis) = Basis::read(backend, Consistency::Default).await? else { return Ok(Vec::new()) };

@@ -1,4 +1,4 @@
-//! What waits for the disk. It holds memory that a write has just freed, and little more, however slow the disk is.
+//! The write queue of undo. It holds memory that a write has just freed, and little more, however slow the disk is.
 
 use std::collections::VecDeque;
 

@@ -43,7 +43,7 @@ pub(crate) struct Search<'a> {
     servers: VecDeque<(Uuid, String)>,
     /// The deletions that may be selected, and whose keys no server has given in full.
     pub(crate) unsettled: RangeSet<u64>,
-    /// Those of them that some server has a head of.
+    /// The unsettled deletions for which some server has a head.
     pub(crate) lost: BTreeMap<u64, Found>,
     gap_ends: BTreeMap<u64, LogPosition>,
     /// That of the first server that has answered.

@@ -23,7 +23,7 @@ pub struct DeletionHead {
     /// Deletions are numbered from 1 without gaps, so a reader can tell that it lacks one.
     pub number: u64,
     pub at: LogPosition,
-    /// The position of the deletion before this one, which tells when a gap has ended.
+    /// The position of the deletion before this one, which dates the end of a gap.
     pub previous: LogPosition,
     pub origin: Origin,
     pub author: Option<Arc<Author>>,
